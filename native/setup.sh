@@ -104,7 +104,7 @@ case "${1:-}" in
   s3) install_s3_programs minio-server seaweedfs ;;
 esac
 
-# Installing these Debian packages would start servers, so they are only unpacked. test/daemon/metrics/prometheus.ts,
+# Installing these Debian packages would start servers, so they are only unpacked. test/monitoring/metrics/prometheus.ts,
 # test/support/cluster/etcd.ts and src/cli/cluster/demo.ts look for them there.
 unpack() { # FOLDER PROGRAM PACKAGE PURPOSE
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1

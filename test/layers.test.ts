@@ -52,23 +52,25 @@ async function readImports(folder: string): Promise<Map<string, string[]>> {
   return imports;
 }
 
+const LOCAL = ['config', 'process', 'pool', 'monitoring', 'admin', 'node', 'daemon', 'cli', 'packaging'];
+
 /** Packages and Node modules that only some services may use. */
 const owners: Readonly<Record<string, readonly string[]>> = {
   'better-sqlite3': ['index'],
   'better-sqlite3-multiple-ciphers': ['index'],
   // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds the package,
-  // index/ keeps the working replica, frontend/ reads the mount table, and daemon/ and cli/ keep the local configuration.
+  // index/ keeps the working replica, frontend/ reads the mount table, and the layers from config/ up keep this machine's files.
   // packaging/ runs only at build time.
-  'node:fs': ['base', 'index', 'daemon', 'cli', 'packaging'],
-  'node:fs/promises': ['base', 'index', 'frontend', 'cluster', 'daemon', 'cli', 'packaging'],
-  'node:child_process': ['daemon', 'cli', 'packaging'],
+  'node:fs': ['base', 'index', ...LOCAL],
+  'node:fs/promises': ['base', 'index', 'frontend', 'cluster', ...LOCAL],
+  'node:child_process': ['process', 'node', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/.
   'node:crypto': ['base', 'frontend'],
   commander: ['cli', 'packaging'],
   'cli-progress': ['cli'],
   'string-width': ['cli'],
-  pino: ['daemon'],
-  'prom-client': ['daemon'],
+  pino: ['process'],
+  'prom-client': ['monitoring'],
   preact: ['web'],
   uplot: ['web'],
 };

@@ -70,8 +70,8 @@ const bans: readonly Ban[] = [
       'src/index/sqlite/log-entries.ts',
       'src/index/sqlite/replica-worker.ts',
       'src/index/sqlite/sqlite-shortage.ts',
-      'src/daemon/process/logger.ts',
-      'src/daemon/process/service-manager.ts',
+      'src/process/logger.ts',
+      'src/process/service-manager.ts',
     ],
   },
 ];

@@ -15,24 +15,24 @@ import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
-import { errorMessage } from './control/control-protocol.js';
+import { errorMessage } from '../admin/control-protocol.js';
 import { Daemon } from './daemon.js';
-import type { OfflineLead } from './partition/lead-offline.js';
-import { nodeNotRunning } from './config/cluster-settings.js';
-import { ownFolders, poolPaths } from './config/folders.js';
-import { daemonCommand, SERVE, type LaunchMessage } from './client/launch.js';
-import { startWatchdog } from './process/liveness.js';
-import { stderrLog } from './process/logger.js';
-import { keepMemory } from './process/memory-keeper.js';
-import { sendToParent } from './process/parent-channel.js';
-import { parseMountOptions } from './config/mount-options.js';
-import { readDefinition } from './config/pool-definition.js';
+import type { OfflineLead } from '../node/partition/lead-offline.js';
+import { nodeNotRunning } from '../config/cluster-settings.js';
+import { ownFolders, poolPaths } from '../config/folders.js';
+import { daemonCommand, SERVE, type LaunchMessage } from '../process/launch.js';
+import { startWatchdog } from '../process/liveness.js';
+import { stderrLog } from '../process/logger.js';
+import { keepMemory } from '../process/memory-keeper.js';
+import { sendToParent } from '../process/parent-channel.js';
+import { parseMountOptions } from '../config/mount-options.js';
+import { readDefinition } from '../config/pool-definition.js';
 import { reopenWhenWritable } from './reopen.js';
-import { serviceManagerOf, type ServiceManager } from './process/service-manager.js';
-import { summaryOf, type StatusReport } from './control/status-report.js';
-import { concealedLog } from './process/concealed-log.js';
-import { inheritedKeys } from './process/key-descriptor.js';
-import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from './process/takeover.js';
+import { serviceManagerOf, type ServiceManager } from '../process/service-manager.js';
+import { summaryOf, type StatusReport } from '../monitoring/api/status-report.js';
+import { concealedLog } from '../process/concealed-log.js';
+import { inheritedKeys } from '../process/key-descriptor.js';
+import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from '../process/takeover.js';
 
 const EXIT_CLEAN = 0;
 const EXIT_NOT_DURABLE = 1;
@@ -201,7 +201,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     const mountOptions = parseMountOptions([options]);
     const progress = progressReporter(manager);
     if (definition.cluster !== undefined && (work === 'check' || work === 'index import'))
-      lead = await (await import('./partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
+      lead = await (await import('../node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
     else if (definition.cluster !== undefined) {
       const { cluster } = definition;
       if (work === undefined) {

@@ -1,12 +1,12 @@
 /** The services through which an operator watches a running pool. `Daemon` starts and stops them, and passes their requests on. */
 import { systemClock } from '../base/async/clock.js';
 import { OperatingError } from '../base/errors.js';
-import { EventService } from './alerts/event-service.js';
-import { ConsoleService, type ConsoleServiceOptions } from './console/console-service.js';
-import { ownCaller, type Caller } from './control/caller.js';
-import type { ControlRequest } from './control/control-protocol.js';
-import type { PoolMetrics } from './metrics/pool-metrics.js';
-import type { MetricsSources } from './metrics/sources.js';
+import { EventService } from '../monitoring/alerts/event-service.js';
+import { ConsoleService, type ConsoleServiceOptions } from './console-service.js';
+import { ownCaller, type Caller } from '../monitoring/audit/caller.js';
+import type { ControlRequest } from '../admin/control-protocol.js';
+import type { PoolMetrics } from '../monitoring/metrics/pool-metrics.js';
+import type { MetricsSources } from '../monitoring/metrics/sources.js';
 import type { S3Service } from './s3-service.js';
 
 const VERBS = ['console', 'console-login', 'events', 'alert-test', 'traffic-history', 'audit-search', 'cluster-report', 'metrics'] as const;
@@ -79,7 +79,7 @@ export class Monitoring {
   #startMetrics(): Promise<PoolMetrics> {
     const { definition, pool, status, mount, s3 } = this.#options;
     const sources = { name: definition.name, pool, status, mount, clock: systemClock, s3Counters: () => s3.counters };
-    return (this.#metrics ??= import('./metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources)));
+    return (this.#metrics ??= import('../monitoring/metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources)));
   }
 
   async #stopMetrics(): Promise<void> {

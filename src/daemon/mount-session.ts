@@ -15,15 +15,15 @@ import type { MountState } from '../frontend/fuse/session/mount-state.js';
 import { removeWaitingMount } from '../frontend/fuse/stale-mount.js';
 import type { Mount } from '../frontend/api/mount.js';
 import type { NamespaceOptions } from '../namespace/options.js';
-import { controlFiles } from './control/control-files.js';
-import type { Folders } from './config/folders.js';
-import type { MountOptions } from './config/mount-options.js';
-import { LAZY_LIMIT_MS } from './limits.js';
-import type { Pool } from './pool/pool.js';
-import { changeDefinition, type PoolDefinition } from './config/pool-definition.js';
-import type { StatusReport } from './control/status-report.js';
-import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from './process/takeover.js';
-import { describeInode } from './requests/where.js';
+import { controlFiles } from '../monitoring/status/control-files.js';
+import type { Folders } from '../config/folders.js';
+import type { MountOptions } from '../config/mount-options.js';
+import { LAZY_LIMIT_MS } from '../process/limits.js';
+import type { Pool } from '../pool/pool.js';
+import { changeDefinition, type PoolDefinition } from '../config/pool-definition.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
+import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from '../process/takeover.js';
+import { describeInode } from '../admin/files/where.js';
 
 /** A daemon that has run this long has survived the requests that the kernel resent to it. */
 const SETTLED_MS = 1000;

@@ -4,8 +4,8 @@ import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/debian-layout.js';
 import { packageRoot } from '../base/package-root.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/mounting/install-helper.js';
 import { unitNames, unitsOf, type Unit } from '../cli/mounting/service-units.js';
-import { foldersOf } from '../daemon/config/folders.js';
-import { daemonCommand } from '../daemon/client/launch.js';
+import { foldersOf } from '../config/folders.js';
+import { daemonCommand } from '../process/launch.js';
 import { FILES } from './program-files.js';
 import type { Tree } from './tree.js';
 

@@ -1,7 +1,7 @@
 /** The frame around every page: the navigation, the pool's health, and the banner that reports a lost daemon. */
 import type { FunctionComponent } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import type { StatusReport } from '../daemon/control/status-report.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
 import { api, ApiError, currentSession, signOut, type Session } from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';

@@ -7,7 +7,7 @@ import { mkdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { requestJob } from '../../src/cli/shared/watch-job.js';
-import { ControlClient } from '../../src/daemon/client/control-client.js';
+import { ControlClient } from '../../src/admin/socket/control-client.js';
 import type { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import t from 'tap';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
-import { foldersOf } from '../../src/daemon/config/folders.js';
+import { foldersOf } from '../../src/config/folders.js';
 import { readSources } from '../support/sources.js';
 
 const silent = { write: () => true };

@@ -9,7 +9,7 @@ import { nativeIo } from '../../src/base/native/native-io.js';
 import { openDatabase } from '../../src/index/sqlite/open-database.js';
 import { ReplicaThread } from '../../src/index/sqlite/replica-thread.js';
 import { asIndexError } from '../../src/index/sqlite/sqlite-error.js';
-import { caller, PoolRig } from './pool-rig.js';
+import { caller, PoolRig } from '../pool/pool-rig.js';
 
 /** Records the errors that would have ended the process. */
 function watch(t: Test): Error[] {

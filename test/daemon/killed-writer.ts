@@ -1,11 +1,11 @@
 /** This child process writes and closes files in the pool of a `PoolRig`, prints their names, and is killed before they are durable. */
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { nativeEnvironment } from '../../src/daemon/pool/environment.js';
-import { readDefinition } from '../../src/daemon/config/pool-definition.js';
-import { openPool } from '../../src/daemon/pool/open-pool.js';
+import { nativeEnvironment } from '../../src/pool/environment.js';
+import { readDefinition } from '../../src/config/pool-definition.js';
+import { openPool } from '../../src/pool/open-pool.js';
 import { pattern } from '../namespace/fixture.js';
-import { writeFile } from './pool-rig.js';
+import { writeFile } from '../pool/pool-rig.js';
 
 const root = process.argv[2] ?? '';
 const folders = { config: join(root, 'config'), state: join(root, 'state'), run: join(root, 'run') };

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { requestJob, watchJob } from '../../src/cli/shared/watch-job.js';
-import { ControlClient } from '../../src/daemon/client/control-client.js';
+import { ControlClient } from '../../src/admin/socket/control-client.js';
 import { cannotResend } from '../support/place.js';
 import { TestPool, exists, mainProgram, until } from '../support/pool.js';
 import { run } from '../support/run.js';

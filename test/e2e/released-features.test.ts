@@ -8,7 +8,7 @@ import { join, relative } from 'node:path';
 import * as aws from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package-root.js';
-import { inspectDisk } from '../../src/daemon/members/inspect.js';
+import { inspectDisk } from '../../src/pool/members/inspect.js';
 import { BUCKET, TestStore } from '../disk/s3/test-store.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';

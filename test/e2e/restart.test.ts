@@ -4,9 +4,9 @@
  * `long/operations/systemd.test.ts` uses a real one.
  */
 import t, { type Test } from 'tap';
-import { foldersOf } from '../../src/daemon/config/folders.js';
-import { readDefinition } from '../../src/daemon/config/pool-definition.js';
-import { sharedPath } from '../../src/daemon/config/shared-files.js';
+import { foldersOf } from '../../src/config/folders.js';
+import { readDefinition } from '../../src/config/pool-definition.js';
+import { sharedPath } from '../../src/config/shared-files.js';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { chmod, mkdir, open, readFile, rm, stat, writeFile } from 'node:fs/promises';

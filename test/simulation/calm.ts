@@ -9,9 +9,9 @@
  * 5. Heal counts the blobs, and check must find nothing.
  */
 import { must } from '../../src/base/assert.js';
-import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
-import type { Pool } from '../../src/daemon/pool/pool.js';
-import { nextVoterStep } from '../../src/daemon/members/voter-placement.js';
+import type { CheckResult } from '../../src/pool/jobs/check-job.js';
+import type { Pool } from '../../src/pool/pool.js';
+import { nextVoterStep } from '../../src/pool/members/voter-placement.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
 import { unconvertedExtent } from './clients/class-requests.js';

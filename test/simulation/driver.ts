@@ -3,7 +3,7 @@ import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
-import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
+import type { CheckResult } from '../../src/pool/jobs/check-job.js';
 import { Calm } from './calm.js';
 import { AccountClient } from './clients/account-client.js';
 import { Client } from './clients/client.js';

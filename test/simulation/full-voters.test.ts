@@ -2,7 +2,7 @@
 import t from 'tap';
 import { asOperatingError } from '../../src/base/errors.js';
 import { KiB, MiB } from '../../src/base/limits.js';
-import { caller, writeFile } from '../daemon/pool-rig.js';
+import { caller, writeFile } from '../pool/pool-rig.js';
 import { World } from './world/world.js';
 
 const LIMIT_MS = 10 * 60_000;

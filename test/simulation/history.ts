@@ -7,7 +7,7 @@ import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { operationWeights, type Operation } from './clients/client.js';
 import { faultWeights, type Fault } from './world/faults.js';
 import type { DiskChangeName, JobName } from './operator.js';
-import type { JobAction } from '../../src/daemon/jobs/jobs.js';
+import type { JobAction } from '../../src/pool/jobs/jobs.js';
 import type { SnapshotOperation } from './clients/snapshot-client.js';
 import { versionWeights, type BucketKind, type VersionOperation } from './clients/version-client.js';
 import type { Shape } from './world/world.js';

@@ -7,8 +7,8 @@ import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../src/base/errors.js';
 import { CHANGE_STEP_ROWS, KiB } from '../../src/base/limits.js';
-import type { Pool } from '../../src/daemon/pool/pool.js';
-import { caller, O_RDWR, readFile, writeFile } from '../daemon/pool-rig.js';
+import type { Pool } from '../../src/pool/pool.js';
+import { caller, O_RDWR, readFile, writeFile } from '../pool/pool-rig.js';
 import { SHARD_BYTES_MAX, World } from './world/world.js';
 
 const LIMIT_MS = 10 * 60_000;

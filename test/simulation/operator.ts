@@ -5,10 +5,10 @@
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
 import type { DiskNumber } from '../../src/base/data/ids.js';
-import { handleDiskRequest, type DiskAnswer, type DiskRequest } from '../../src/daemon/requests/disk-requests.js';
-import type { JobAction } from '../../src/daemon/jobs/jobs.js';
-import type { Pool } from '../../src/daemon/pool/pool.js';
-import { handleClassRequest } from '../../src/daemon/requests/class-requests.js';
+import { handleDiskRequest, type DiskAnswer, type DiskRequest } from '../../src/admin/disks/operations.js';
+import type { JobAction } from '../../src/pool/jobs/jobs.js';
+import type { Pool } from '../../src/pool/pool.js';
+import { handleClassRequest } from '../../src/admin/classes/operations.js';
 import type { Member } from '../../src/disk/identity/membership.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';

@@ -1,7 +1,7 @@
 /** A `TestPool` whose daemon serves S3 on a free port of the loopback address, with an admin's key and a client of the AWS SDK. */
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
-import type { NewKeyReport } from '../../src/daemon/control/account-report.js';
-import type { StatusReport } from '../../src/daemon/control/status-report.js';
+import type { NewKeyReport } from '../../src/admin/accounts/account-report.js';
+import type { StatusReport } from '../../src/monitoring/api/status-report.js';
 import { TestPool, type PoolOptions, type Teardown } from './pool.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';

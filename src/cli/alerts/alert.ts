@@ -6,7 +6,7 @@ import { Option, type Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import { deliveryOf, pendingFor } from '../../daemon/alerts/dispatcher.js';
+import { deliveryOf, pendingFor } from '../../monitoring/alerts/dispatcher.js';
 import {
   addReceiver,
   checkTarget,
@@ -16,12 +16,12 @@ import {
   shownTarget,
   WEBHOOK_FORMATS,
   type Receiver,
-} from '../../daemon/alerts/receivers.js';
-import { sendTest } from '../../daemon/alerts/send.js';
-import { reachDaemon } from '../../daemon/client/control-client.js';
-import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
-import { SEVERITIES, type AlertTest, type EventRequest } from '../../daemon/control/event-protocol.js';
-import { readEventState } from '../../daemon/events/event-store.js';
+} from '../../monitoring/alerts/receivers.js';
+import { sendTest } from '../../monitoring/alerts/send.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
+import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { SEVERITIES, type AlertTest, type EventRequest } from '../../monitoring/api/event-report.js';
+import { readEventState } from '../../monitoring/events/event-store.js';
 import { readSecretFile } from '../keys/read-secret.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';

@@ -5,10 +5,10 @@ import { systemClock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { parseCount } from '../../base/values/number.js';
-import { readDefinition } from '../../daemon/config/pool-definition.js';
-import type { EventReport } from '../../daemon/control/event-protocol.js';
-import { eventFile, lastEventId, readEventState } from '../../daemon/events/event-store.js';
-import { EVENTS_MAX } from '../../daemon/events/limits.js';
+import { readDefinition } from '../../config/pool-definition.js';
+import type { EventReport } from '../../monitoring/api/event-report.js';
+import { eventFile, lastEventId, readEventState } from '../../monitoring/events/event-store.js';
+import { EVENTS_MAX } from '../../monitoring/events/limits.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 

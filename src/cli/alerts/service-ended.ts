@@ -7,9 +7,9 @@ import { once } from 'node:events';
 import type { Command } from 'commander';
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { deliverWithoutDaemon, recordServiceFailure } from '../../daemon/alerts/crash-report.js';
-import { readReceivers } from '../../daemon/alerts/receivers.js';
-import { readDefinition } from '../../daemon/config/pool-definition.js';
+import { deliverWithoutDaemon, recordServiceFailure } from '../../admin/client/crash-report.js';
+import { readReceivers } from '../../monitoring/alerts/receivers.js';
+import { readDefinition } from '../../config/pool-definition.js';
 import type { Context } from '../shared/context.js';
 
 export function addServiceEnded(alert: Command, { folders, output }: Context): void {

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
-import { exists } from '../../daemon/config/folders.js';
-import type { NewKeyReport } from '../../daemon/control/account-report.js';
+import { exists } from '../../config/folders.js';
+import type { NewKeyReport } from '../../admin/accounts/account-report.js';
 import { ownCommand } from '../mounting/install-helper.js';
 
 export const DEMO_CLUSTER = 'demo';

@@ -5,9 +5,9 @@ import { OperatingError } from '../../base/errors.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../cluster/api/etcd-settings.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
-import type { ClusterSettings } from '../../daemon/config/cluster-settings.js';
-import type { Folders } from '../../daemon/config/folders.js';
-import { checkPoolName, findDefinition } from '../../daemon/config/pool-definition.js';
+import type { ClusterSettings } from '../../config/cluster-settings.js';
+import type { Folders } from '../../config/folders.js';
+import { checkPoolName, findDefinition } from '../../config/pool-definition.js';
 import { shellWord } from '../shared/shell-word.js';
 
 const ETCD_PORT = 2379;

@@ -11,9 +11,9 @@ import { formatCode, parseCode } from '../../base/values/code.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { parseCount } from '../../base/values/number.js';
 import { LEASE_SECONDS, PARTITIONS_MAX } from '../../cluster/registry/records.js';
-import { checkCode, defaultCode, describeZoneLoss } from '../../daemon/config/code.js';
-import { parseStoreDisks } from '../../daemon/members/store-disks.js';
-import type { NewCluster } from '../../daemon/node/membership.js';
+import { checkCode, defaultCode, describeZoneLoss } from '../../config/code.js';
+import { parseStoreDisks } from '../../pool/members/store-disks.js';
+import type { NewCluster } from '../../node/membership.js';
 import { printRecoveryKey } from '../keys/key-settings.js';
 import { readNewSecret } from '../keys/read-secret.js';
 import type { Context } from '../shared/context.js';
@@ -90,7 +90,7 @@ async function init(context: Context, name: string, given: InitArguments): Promi
   const leaseSeconds = inRange(leaseMs && leaseMs / 1000, given.lease, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, ' of seconds');
   const recoveryKey = newRecoveryKey(systemRandom);
   const secrets = secretsOf(context, given, recoveryKey);
-  const { createCluster } = await import('../../daemon/node/membership.js');
+  const { createCluster } = await import('../../node/membership.js');
   const view = progressView();
   const progress = (done: number): void =>
     view.show({ label: 'Creating', fraction: done / partitions, secondsLeft: null, details: [`${done} of ${partitions} partitions`] });

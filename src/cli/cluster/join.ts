@@ -6,13 +6,13 @@ import { systemRandom } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { checkNode, removeNode } from '../../cluster/registry/changes.js';
 import { readRegistry } from '../../cluster/registry/registry.js';
-import { reachDaemon } from '../../daemon/client/control-client.js';
-import { launchDaemon, SERVE } from '../../daemon/client/launch.js';
-import { refuseNodeMounts } from '../../daemon/client/node-mount-client.js';
-import { waitForExit } from '../../daemon/client/pool-status.js';
-import { changeDefinition, findDefinition, isPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed, parseListen } from '../../daemon/config/s3-settings.js';
-import { checkZone } from '../../daemon/members/store-disks.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
+import { launchDaemon, SERVE } from '../../process/launch.js';
+import { refuseNodeMounts } from '../../admin/client/node-mount-client.js';
+import { waitForExit } from '../../admin/client/pool-status.js';
+import { changeDefinition, findDefinition, isPoolName, readDefinition } from '../../config/pool-definition.js';
+import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed, parseListen } from '../../config/s3-settings.js';
+import { checkZone } from '../../pool/members/store-disks.js';
 import { pathToRemember, REMEMBER_HELP } from '../keys/key-settings.js';
 import { unlockPool } from '../keys/unlock-pool.js';
 import { listeningOf } from '../s3/server-settings.js';
@@ -113,7 +113,7 @@ async function join(context: Context, name: string, given: JoinArguments): Promi
   await checkCertificate(listening);
   const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
   const keyFile = given.rememberKeyFile === true ? await pathToRemember(given.keyFile) : undefined;
-  const { joinCluster } = await import('../../daemon/node/membership.js');
+  const { joinCluster } = await import('../../node/membership.js');
   const advertised = await withEtcd({ name, etcd }, async (kv) => {
     const own = earlier?.cluster?.node;
     const known = own && (await readRegistry(kv)).nodes.get(own.name);
@@ -204,7 +204,7 @@ async function leave(context: Context, target: Target, force: boolean): Promise<
     await stopNode(context, target.name);
   }
   await beginAction(context, target.name, 'cluster-leave', { node: node.name })('ok');
-  await (await import('../../daemon/node/membership.js')).forgetCluster(folders, target.name);
+  await (await import('../../node/membership.js')).forgetCluster(folders, target.name);
 }
 
 async function stopNode({ folders }: Context, name: string): Promise<void> {

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import { findDefinition } from '../../daemon/config/pool-definition.js';
-import type { PartitionPlan, RecoveredCluster } from '../../daemon/partition/recover-cluster.js';
+import { findDefinition } from '../../config/pool-definition.js';
+import type { PartitionPlan, RecoveredCluster } from '../../node/partition/recover-cluster.js';
 import { addRecover, needsConfirmation, printLosses, stepPrinter, type RecoverArguments } from '../maintenance/recover.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
@@ -69,9 +69,9 @@ async function recover(context: Context, target: Target, { disk = [], yes = fals
   const { name } = target;
   if (target.own === undefined && disk.length === 0)
     throw new OperatingError('EINVAL', `this machine does not know the stores of cluster "${name}"`, { hint: 'Give them with --disk.' });
-  const { parseStoreDisks } = await import('../../daemon/members/store-disks.js');
-  const { takeLocalLock } = await import('../../daemon/partition/local-lock.js');
-  const { planClusterRecovery, recoverCluster } = await import('../../daemon/partition/recover-cluster.js');
+  const { parseStoreDisks } = await import('../../pool/members/store-disks.js');
+  const { takeLocalLock } = await import('../../node/partition/local-lock.js');
+  const { planClusterRecovery, recoverCluster } = await import('../../node/partition/recover-cluster.js');
   const { unlockSlots } = await import('../keys/find-key.js');
   const disks = parseStoreDisks(disk, []).map(({ address }) => address);
   const view = progressView();

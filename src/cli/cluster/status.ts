@@ -4,11 +4,11 @@ import { asOperatingError, ignoreFailure, OperatingError } from '../../base/erro
 import { formatBytes } from '../../base/values/size.js';
 import type { ClusterReport, EtcdReport, PartitionReport } from '../../cluster/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../cluster/registry/report.js';
-import { reachDaemon } from '../../daemon/client/control-client.js';
-import { requestStatus } from '../../daemon/client/pool-status.js';
-import type { Folders } from '../../daemon/config/folders.js';
-import { findDefinition } from '../../daemon/config/pool-definition.js';
-import type { PoolHealth, StatusReport } from '../../daemon/control/status-report.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
+import { requestStatus } from '../../admin/client/pool-status.js';
+import type { Folders } from '../../config/folders.js';
+import { findDefinition } from '../../config/pool-definition.js';
+import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes, failsCheck } from '../shared/exit-codes.js';
 import { healthWord } from '../shared/health.js';

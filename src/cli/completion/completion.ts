@@ -1,8 +1,8 @@
 /** `ostraka completion`: prints the completion script for a shell, or the pool names that such a script asks for. */
 import { Argument, type Command } from 'commander';
 import { OperatingError, orElse } from '../../base/errors.js';
-import { foldersOf, type Folders } from '../../daemon/config/folders.js';
-import { definedPools } from '../../daemon/config/pool-definition.js';
+import { foldersOf, type Folders } from '../../config/folders.js';
+import { definedPools } from '../../config/pool-definition.js';
 import type { Context } from '../shared/context.js';
 import { completionScript, SHELLS, type Shell } from './scripts.js';
 

@@ -2,11 +2,11 @@
 import type { Command } from 'commander';
 import { systemRandom } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { reachDaemon } from '../../daemon/client/control-client.js';
-import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../daemon/config/console-settings.js';
-import { readDefinition, storeConsoleSettings } from '../../daemon/config/pool-definition.js';
-import { checkCertificate, isExposed, parseDomain } from '../../daemon/config/s3-settings.js';
-import { consoleReport, type ConsoleReport, type LoginReport } from '../../daemon/control/console-protocol.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
+import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../config/console-settings.js';
+import { readDefinition, storeConsoleSettings } from '../../config/pool-definition.js';
+import { checkCertificate, isExposed, parseDomain } from '../../config/s3-settings.js';
+import { consoleReport, type ConsoleReport, type LoginReport } from '../../monitoring/api/console-protocol.js';
 import { LINK_SECONDS } from '../../frontend/console/api/limits.js';
 import { digestOf, newSecret } from '../../frontend/console/api/secrets.js';
 import { parseProxy } from '../s3/limits.js';

@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { exists } from '../../daemon/config/folders.js';
-import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
+import { exists } from '../../config/folders.js';
+import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
 import { credentialName } from './credential.js';
 import type { KeyContext } from './key-context.js';
 
@@ -28,7 +28,7 @@ export async function unlockPool(context: KeyContext, definition: PoolDefinition
 export async function unlockToOpen(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
   const { cluster } = definition;
   if (cluster === undefined) return unlockPool(context, definition);
-  const { partitionKeys } = await import('../../daemon/partition/partition-keys.js');
+  const { partitionKeys } = await import('../../node/partition/partition-keys.js');
   return partitionKeys(await unlockPool(context, await readDefinition(context.folders, cluster.name)), cluster.partition);
 }
 

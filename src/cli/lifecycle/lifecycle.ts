@@ -4,15 +4,15 @@ import { systemClock } from '../../base/async/clock.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatMoment, parseEnd } from '../../base/values/moment.js';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import { addStep, noTotals } from '../../daemon/control/lifecycle-protocol.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { addStep, noTotals } from '../../pool/lifecycle/lifecycle-report.js';
 import type {
   LifecycleAction,
   LifecycleReport,
   LifecycleRequest,
   LifecycleStep,
   LifecycleTotals,
-} from '../../daemon/control/lifecycle-protocol.js';
+} from '../../pool/lifecycle/lifecycle-report.js';
 import { toMs } from '../../namespace/api/locks.js';
 import { BUCKET_SETTINGS_BYTES_MAX } from '../../namespace/limits.js';
 import { poolCommand } from '../s3/account-command.js';

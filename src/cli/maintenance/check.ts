@@ -1,9 +1,9 @@
 /** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import type { CheckResult, FindingList, FindingReport } from '../../daemon/jobs/check-job.js';
-import type { ProblemCode } from '../../daemon/control/status-report.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { CheckResult, FindingList, FindingReport } from '../../pool/jobs/check-job.js';
+import type { ProblemCode } from '../../monitoring/api/status-report.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import { printHealth, requestHealth } from '../shared/health.js';

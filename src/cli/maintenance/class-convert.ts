@@ -2,9 +2,9 @@
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import { jobReport } from '../../daemon/control/status-report.js';
-import type { JobAnswer } from '../../daemon/jobs/jobs.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { jobReport } from '../../monitoring/api/status-report.js';
+import type { JobAnswer } from '../../pool/jobs/jobs.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { ConvertResult } from '../../durability/repair/convert.js';
 import type { Context } from '../shared/context.js';

@@ -1,8 +1,8 @@
 /** Prints the storage classes of a pool, for `ostraka status` and `ostraka class list`. */
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ClassReport, Survival } from '../../daemon/control/class-protocol.js';
-import type { StatusReport } from '../../daemon/control/status-report.js';
+import type { ClassReport, Survival } from '../../monitoring/api/class-report.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { Output } from '../shared/output.js';
 
 function survivalText({ survives, survives_now: now }: Survival): string {

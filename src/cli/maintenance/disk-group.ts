@@ -1,8 +1,8 @@
 /** `ostraka disk group`, and the option `--group` of `ostraka init`: they put disks into the groups that storage classes use. */
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
-import type { GroupChange } from '../../daemon/control/class-protocol.js';
-import { parseGroup } from '../../daemon/members/class-disks.js';
+import type { GroupChange } from '../../monitoring/api/class-report.js';
+import { parseGroup } from '../../pool/members/class-disks.js';
 import type { Context } from '../shared/context.js';
 import { withPool } from '../shared/with-pool.js';
 import { followConversion } from './class-convert.js';

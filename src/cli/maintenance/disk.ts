@@ -2,12 +2,12 @@
 import type { Command } from 'commander';
 import { asOperatingError } from '../../base/errors.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
-import type { DiskAnswer, DiskRequest } from '../../daemon/requests/disk-requests.js';
-import { readDefinition } from '../../daemon/config/pool-definition.js';
-import { poolStatus } from '../../daemon/client/pool-status.js';
-import type { DiskReport, StatusReport } from '../../daemon/control/status-report.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
+import type { DiskAnswer, DiskRequest } from '../../admin/disks/operations.js';
+import { readDefinition } from '../../config/pool-definition.js';
+import { poolStatus } from '../../admin/client/pool-status.js';
+import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Context } from '../shared/context.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { refuseFailed, watchJob } from '../shared/watch-job.js';

@@ -1,8 +1,8 @@
 /** `ostraka encryption status`: shows the key slots in the superblocks. It needs no key, and therefore cannot authenticate them. */
 import { compareSlotLists, sameSlots, type KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { formatMoment } from '../../base/values/moment.js';
-import { readEncryptedDisks, slotListsOf } from '../../daemon/client/unlock.js';
-import { readDefinition } from '../../daemon/config/pool-definition.js';
+import { readEncryptedDisks, slotListsOf } from '../../admin/client/unlock.js';
+import { readDefinition } from '../../config/pool-definition.js';
 import type { Superblock } from '../../disk/identity/superblock.js';
 import type { Context } from '../shared/context.js';
 

@@ -1,8 +1,8 @@
 /** `ostraka encryption`: shows and changes the keys of an encrypted pool. */
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
-import { exists, type Folders } from '../../daemon/config/folders.js';
-import { definitionPath } from '../../daemon/config/pool-definition.js';
+import { exists, type Folders } from '../../config/folders.js';
+import { definitionPath } from '../../config/pool-definition.js';
 import type { Context } from '../shared/context.js';
 import { addKey, changePassphrase, forgetKeyFile, rememberKeyFile, removeKey, replaceRecoveryKey } from './encryption-keys.js';
 import { showEncryption } from './encryption-status.js';

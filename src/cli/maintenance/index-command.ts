@@ -6,9 +6,9 @@ import type { Command } from 'commander';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import { readDefinition } from '../../daemon/config/pool-definition.js';
-import type { ExportResult, BackupResult } from '../../daemon/jobs/backup-job.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { readDefinition } from '../../config/pool-definition.js';
+import type { ExportResult, BackupResult } from '../../pool/jobs/backup-job.js';
 import type { Context } from '../shared/context.js';
 import { refuseLockedPool } from '../shared/locked-pool.js';
 import { recoverFrom } from './recover.js';
@@ -67,7 +67,7 @@ Example:
       const restore = (path: string): Promise<void> => recoverFrom(context, name, { kind: 'import', path }, options.yes === true);
       const definition = await readDefinition(context.folders, name);
       if (definition.cluster === undefined || !file.startsWith(CHECKPOINT)) return restore(resolve(file));
-      const { withCheckpointFile } = await import('../../daemon/partition/checkpoint-file.js');
+      const { withCheckpointFile } = await import('../../node/partition/checkpoint-file.js');
       return withCheckpointFile(context.folders, definition, file.slice(CHECKPOINT.length), restore);
     });
   command

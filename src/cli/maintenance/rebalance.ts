@@ -2,8 +2,8 @@
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
-import { jobReport } from '../../daemon/control/status-report.js';
+import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
+import { jobReport } from '../../monitoring/api/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
 import type { Context } from '../shared/context.js';

@@ -7,9 +7,9 @@ import { descriptorLimit, learnDescriptorLimit } from '../../base/async/descript
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { Folders } from '../../daemon/config/folders.js';
-import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
-import { refuseMountedPool } from '../../daemon/client/pool-status.js';
+import type { Folders } from '../../config/folders.js';
+import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { refuseMountedPool } from '../../admin/client/pool-status.js';
 import {
   discardUnknownData,
   Recovery,
@@ -17,7 +17,7 @@ import {
   type RecoveryReport,
   type RecoverySource,
   type RecoveryOptions,
-} from '../../daemon/offline/recover-pool.js';
+} from '../../pool/offline/recover-pool.js';
 import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
@@ -119,7 +119,7 @@ async function withAccess<T>(context: Context, definition: PoolDefinition, work:
   const { folders } = context;
   const keys = await unlockToOpen(context, definition);
   if (definition.cluster === undefined) return work({ folders, definition, keys, log: quiet });
-  const lead = await (await import('../../daemon/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
+  const lead = await (await import('../../node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
   return work({ folders, definition, keys, log: quiet, environment: lead.environment }).finally(() => lead.release());
 }
 

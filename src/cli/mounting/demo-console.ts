@@ -1,11 +1,11 @@
 /** Sets up the console for the demo pool, on the loopback address. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import { requestStatus } from '../../daemon/client/pool-status.js';
-import type { ConsoleSettings } from '../../daemon/config/console-settings.js';
-import type { Folders } from '../../daemon/config/folders.js';
-import { readDefinition, storeConsoleSettings } from '../../daemon/config/pool-definition.js';
-import type { LoginReport } from '../../daemon/control/console-protocol.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { requestStatus } from '../../admin/client/pool-status.js';
+import type { ConsoleSettings } from '../../config/console-settings.js';
+import type { Folders } from '../../config/folders.js';
+import { readDefinition, storeConsoleSettings } from '../../config/pool-definition.js';
+import type { LoginReport } from '../../monitoring/api/console-protocol.js';
 import { onFreePort } from './demo-s3.js';
 
 const demoSettings = (port: number): ConsoleSettings => ({ host: '127.0.0.1', port });

@@ -1,13 +1,13 @@
 /** Sets up S3 for the demo pool: a server on the loopback address, a bucket, and a new key at each start. */
 import { isDeepStrictEqual } from 'node:util';
 import { isErrno } from '../../base/errors.js';
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import { refuseMountedPool, requestStatus } from '../../daemon/client/pool-status.js';
-import { ownUid, type Folders } from '../../daemon/config/folders.js';
-import { readDefinition, storeS3Settings } from '../../daemon/config/pool-definition.js';
-import { DEFAULT_REGION, type S3Settings } from '../../daemon/config/s3-settings.js';
-import type { KeyReport, NewKeyReport } from '../../daemon/control/account-report.js';
-import type { BucketReport, S3Report } from '../../daemon/control/s3-report.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { refuseMountedPool, requestStatus } from '../../admin/client/pool-status.js';
+import { ownUid, type Folders } from '../../config/folders.js';
+import { readDefinition, storeS3Settings } from '../../config/pool-definition.js';
+import { DEFAULT_REGION, type S3Settings } from '../../config/s3-settings.js';
+import type { KeyReport, NewKeyReport } from '../../admin/accounts/account-report.js';
+import type { BucketReport, S3Report } from '../../monitoring/api/server-report.js';
 import { allPages } from '../shared/pages.js';
 
 const USER = 'demo';

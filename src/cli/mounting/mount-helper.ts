@@ -15,9 +15,9 @@
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
-import { isKnownMountOption, mountOptionWarnings, splitMountOptions } from '../../daemon/config/mount-options.js';
-import { definedPools, readDefinition } from '../../daemon/config/pool-definition.js';
-import { poolStatus } from '../../daemon/client/pool-status.js';
+import { isKnownMountOption, mountOptionWarnings, splitMountOptions } from '../../config/mount-options.js';
+import { definedPools, readDefinition } from '../../config/pool-definition.js';
+import { poolStatus } from '../../admin/client/pool-status.js';
 import { mountsAt } from '../../frontend/fuse/mount-table.js';
 import { mayMount } from '../../frontend/fuse/stale-mount.js';
 import type { Context } from '../shared/context.js';

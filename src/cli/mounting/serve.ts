@@ -1,10 +1,10 @@
 /** `ostraka serve`: starts the daemon of a pool without a mount, for S3. It needs neither root nor FUSE. */
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
-import { becomeDaemon, launchDaemon, SERVE } from '../../daemon/client/launch.js';
-import { refuseMountedPool } from '../../daemon/client/pool-status.js';
-import { readDefinition } from '../../daemon/config/pool-definition.js';
-import { serviceManagerOf } from '../../daemon/process/service-manager.js';
+import { becomeDaemon, launchDaemon, SERVE } from '../../process/launch.js';
+import { refuseMountedPool } from '../../admin/client/pool-status.js';
+import { readDefinition } from '../../config/pool-definition.js';
+import { serviceManagerOf } from '../../process/service-manager.js';
 import { unlockPool, unlockService } from '../keys/unlock-pool.js';
 import type { Context } from '../shared/context.js';
 import { waitInForeground } from './mount.js';

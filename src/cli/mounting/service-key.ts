@@ -1,8 +1,8 @@
 /** Decides how the units or the fstab line of an encrypted pool get its key, for `ostraka systemd`. */
 import { resolve } from 'node:path';
 import { OperatingError } from '../../base/errors.js';
-import { exists } from '../../daemon/config/folders.js';
-import type { PoolDefinition } from '../../daemon/config/pool-definition.js';
+import { exists } from '../../config/folders.js';
+import type { PoolDefinition } from '../../config/pool-definition.js';
 import { credentialName } from '../keys/credential.js';
 import { pathToRemember } from '../keys/key-settings.js';
 import { checkKeyFilePlace } from '../keys/read-secret.js';

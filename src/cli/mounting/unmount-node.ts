@@ -1,7 +1,7 @@
 /** Unmounts a partition on a node of a cluster. The node keeps running. */
 import { OperatingError, orElse } from '../../base/errors.js';
-import { reachNodeMount } from '../../daemon/client/node-mount-client.js';
-import { waitForExit } from '../../daemon/client/pool-status.js';
+import { reachNodeMount } from '../../admin/client/node-mount-client.js';
+import { waitForExit } from '../../admin/client/pool-status.js';
 import { mountTable } from '../../frontend/fuse/mount-table.js';
 import { cleanStaleMount, MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Context } from '../shared/context.js';

@@ -7,7 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { orElse } from '../../base/errors.js';
-import { splitMountOptions } from '../../daemon/config/mount-options.js';
+import { splitMountOptions } from '../../config/mount-options.js';
 import { pathResolver } from '../shared/physical-path.js';
 import { fstabLines } from './mounts-to-wait-for.js';
 

@@ -1,8 +1,8 @@
 /** Prints what `ostraka status --verbose` adds: the FUSE connection, and the count and latency of each operation. */
 import { plural } from '../../base/plural.js';
 import { formatMicroseconds } from '../../base/values/duration.js';
-import type { DurationsReport, FrontEndReport } from '../../daemon/control/front-end-report.js';
-import { STALL_MS } from '../../daemon/process/loop-delay.js';
+import type { DurationsReport, FrontEndReport } from '../../monitoring/api/front-end-report.js';
+import { STALL_MS } from '../../process/loop-delay.js';
 import type { Output } from '../shared/output.js';
 
 const BARS = ' ▁▂▃▄▅▆▇█';

@@ -1,9 +1,9 @@
 /** `ostraka import`: registers an existing pool on this machine, using only what is on its disks. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
-import { slotListsOf } from '../../daemon/client/unlock.js';
-import { importPool } from '../../daemon/offline/import-pool.js';
-import { notEncrypted } from '../../daemon/pool/key-check.js';
+import { slotListsOf } from '../../admin/client/unlock.js';
+import { importPool } from '../../admin/offline/import-pool.js';
+import { notEncrypted } from '../../pool/key-check.js';
 import { unlockSlots } from '../keys/find-key.js';
 import { pathToRemember, REMEMBER_HELP } from '../keys/key-settings.js';
 import { checkKeyFilePlace } from '../keys/read-secret.js';

@@ -6,7 +6,7 @@ import { Secret } from '../../base/crypto/secret.js';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode, parseCode } from '../../base/values/code.js';
-import { createPool, type NewEncryption } from '../../daemon/offline/create-pool.js';
+import { createPool, type NewEncryption } from '../../pool/offline/create-pool.js';
 import { pathToRemember, printRecoveryKey, REMEMBER_HELP } from '../keys/key-settings.js';
 import { readNewSecret } from '../keys/read-secret.js';
 import { assignGroups, parseGroupAssignments } from '../maintenance/disk-group.js';

@@ -5,11 +5,11 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import { formatDuration, formatMicroseconds, parseDuration } from '../../base/values/duration.js';
 import { parseCount } from '../../base/values/number.js';
 import { formatBytes } from '../../base/values/size.js';
-import { reachDaemon } from '../../daemon/client/control-client.js';
-import { refuseOpenPool, refuseWaitingMount } from '../../daemon/client/pool-status.js';
-import { exists, type Folders } from '../../daemon/config/folders.js';
-import { definedPools, definitionPath, isPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
-import { trafficReport, type Rate, type Rates, type TrafficReport, type TrafficSample } from '../../daemon/control/traffic-report.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
+import { refuseOpenPool, refuseWaitingMount } from '../../admin/client/pool-status.js';
+import { exists, type Folders } from '../../config/folders.js';
+import { definedPools, definitionPath, isPoolName, readDefinition } from '../../config/pool-definition.js';
+import { trafficReport, type Rate, type Rates, type TrafficReport, type TrafficSample } from '../../monitoring/api/traffic-report.js';
 import type { Context } from '../shared/context.js';
 import { exitCodeOf } from '../shared/exit-codes.js';
 import type { Output } from '../shared/output.js';

@@ -1,9 +1,9 @@
 /** `ostraka list`: lists the pools known on this machine. */
 import type { Command } from 'commander';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
-import { definedPools, readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
-import { poolStatus } from '../../daemon/client/pool-status.js';
-import type { PoolHealth, StatusReport } from '../../daemon/control/status-report.js';
+import { definedPools, readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { poolStatus } from '../../admin/client/pool-status.js';
+import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Context } from '../shared/context.js';
 import { healthWord } from '../shared/health.js';
 

@@ -1,7 +1,7 @@
 /** `ostraka settings`: shows and changes the settings of a pool. */
 import type { Command } from 'commander';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { changeDefinition, readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
+import { changeDefinition, readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
 import {
   defaultSettings,
   effectiveSettings,
@@ -10,7 +10,7 @@ import {
   type StoredSettings,
   type SettingKey,
   type Settings,
-} from '../../daemon/config/settings.js';
+} from '../../config/settings.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { wrapWords } from '../shared/terminal.js';

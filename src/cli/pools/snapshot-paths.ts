@@ -1,7 +1,7 @@
 /** Converts the paths that `ostraka snapshot restore` is given into names from the pool's root. */
 import { isAbsolute, join, posix, resolve } from 'node:path';
 import { OperatingError } from '../../base/errors.js';
-import { exists } from '../../daemon/config/folders.js';
+import { exists } from '../../config/folders.js';
 import { SNAPSHOTS_NAME } from '../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../namespace/api/namespace.js';
 import { pathResolver } from '../shared/physical-path.js';

@@ -2,9 +2,9 @@
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
 import { isUnlimited, parseCount } from '../../base/values/number.js';
-import { SCHEDULE_COUNT_MAX } from '../../daemon/control/control-protocol.js';
-import type { ScheduleAnswer } from '../../daemon/control/snapshot-report.js';
-import { activePeriods, NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../daemon/jobs/snapshot-schedule.js';
+import { SCHEDULE_COUNT_MAX } from '../../admin/control-protocol.js';
+import type { ScheduleAnswer } from '../../admin/snapshots/reports.js';
+import { activePeriods, NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import { withPool } from '../shared/with-pool.js';

@@ -1,7 +1,7 @@
 /** What `ostraka user`, `group`, `role`, `policy` and `key` share. */
 import { Option, type Command } from 'commander';
-import type { AccountRequest, UserChange } from '../../daemon/control/account-protocol.js';
-import type { MissingReport } from '../../daemon/control/account-report.js';
+import type { AccountRequest, UserChange } from '../../admin/accounts/account-protocol.js';
+import type { MissingReport } from '../../admin/accounts/account-report.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import { allPages } from '../shared/pages.js';

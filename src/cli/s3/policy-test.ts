@@ -1,6 +1,6 @@
 /** `ostraka policy test`: says whether a request would be allowed, and by which statement. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import type { DecisionReport } from '../../daemon/control/access-protocol.js';
+import type { DecisionReport } from '../../admin/access/reports.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import { withPool } from '../shared/with-pool.js';

@@ -1,8 +1,8 @@
 /** `ostraka role`: manages the roles that S3 users can assume through STS. */
 import type { Command } from 'commander';
 import { formatDuration } from '../../base/values/duration.js';
-import type { AccountRequest } from '../../daemon/control/account-protocol.js';
-import type { RoleReport } from '../../daemon/control/account-report.js';
+import type { AccountRequest } from '../../admin/accounts/account-protocol.js';
+import type { RoleReport } from '../../admin/accounts/account-report.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import { fetchAll, formatNames, namesOption, poolCommand, send, warnOfMissing } from './account-command.js';

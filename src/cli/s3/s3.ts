@@ -1,6 +1,6 @@
 /** `ostraka s3`: turns the S3 API of a pool on and off. */
 import type { Command } from 'commander';
-import { storeS3Settings } from '../../daemon/config/pool-definition.js';
+import { storeS3Settings } from '../../config/pool-definition.js';
 import {
   checkCertificate,
   DEFAULT_LISTEN,
@@ -9,8 +9,8 @@ import {
   parseDomain,
   parseRegion,
   type S3Settings,
-} from '../../daemon/config/s3-settings.js';
-import { s3Report, type S3Report } from '../../daemon/control/s3-report.js';
+} from '../../config/s3-settings.js';
+import { s3Report, type S3Report } from '../../monitoring/api/server-report.js';
 import type { Context } from '../shared/context.js';
 import { append } from '../shared/pool-arguments.js';
 import { LIMITS_HELP, parseLimits, parseProxy } from './limits.js';

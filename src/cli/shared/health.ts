@@ -1,7 +1,7 @@
 /** Shows the health that the daemon derived. No command judges health by itself. */
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import { requestStatus } from '../../daemon/client/pool-status.js';
-import type { PoolHealth, StatusReport } from '../../daemon/control/status-report.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { requestStatus } from '../../admin/client/pool-status.js';
+import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Output } from './output.js';
 
 export type HealthSummary = Pick<StatusReport, 'health' | 'problems'>;

@@ -1,7 +1,7 @@
 /** Fetches the lists that a daemon sends in pages. */
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
-import type { Page } from '../../daemon/control/s3-report.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
+import type { Page } from '../../monitoring/api/server-report.js';
 
 export async function allPages<T>(client: ControlClient, verb: Extract<ControlRequest, { after: string }>['verb']): Promise<T[]> {
   const found: T[] = [];

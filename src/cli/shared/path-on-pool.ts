@@ -2,10 +2,10 @@
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import { reachDaemon, type ControlClient } from '../../daemon/client/control-client.js';
-import type { Folders } from '../../daemon/config/folders.js';
-import { findDefinition } from '../../daemon/config/pool-definition.js';
-import type { StatusReport } from '../../daemon/control/status-report.js';
+import { reachDaemon, type ControlClient } from '../../admin/socket/control-client.js';
+import type { Folders } from '../../config/folders.js';
+import { findDefinition } from '../../config/pool-definition.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';

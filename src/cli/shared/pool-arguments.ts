@@ -7,7 +7,7 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { exists, type Folders } from '../../daemon/config/folders.js';
+import { exists, type Folders } from '../../config/folders.js';
 import {
   definedPools,
   definitionPath,
@@ -15,14 +15,14 @@ import {
   isPoolName,
   readDefinition,
   type PoolDefinition,
-} from '../../daemon/config/pool-definition.js';
+} from '../../config/pool-definition.js';
 import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Context } from './context.js';
 import { pathResolver } from './physical-path.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { resolvePlace } from '../../disk/places.js';
-import { isSamePlace } from '../../daemon/members/store-disks.js';
+import { isSamePlace } from '../../pool/members/store-disks.js';
 
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);
@@ -90,7 +90,7 @@ export async function poolsAt(folders: Folders, path: string): Promise<PoolDefin
 
 /** A mount moves when a parent directory is renamed. It may also be a bind mount, or another user's pool of the same name. */
 async function hasMoved(folders: Folders, definition: PoolDefinition, mount: MountEntry): Promise<boolean> {
-  const { poolStatus } = await import('../../daemon/client/pool-status.js');
+  const { poolStatus } = await import('../../admin/client/pool-status.js');
   return (await poolStatus(folders, definition).catch(ignoreFailure))?.mountpoint === mount.mountpoint;
 }
 

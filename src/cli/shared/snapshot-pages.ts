@@ -1,7 +1,7 @@
 /** Fetches the results of a snapshot request that the daemon sends in pages. */
-import type { ControlClient } from '../../daemon/client/control-client.js';
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
-import type { TaskPage } from '../../daemon/control/paged-task.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
+import type { TaskPage } from '../../admin/api/paged-task.js';
 
 export async function* taskPages<Item, State>(client: ControlClient, request: ControlRequest): AsyncGenerator<TaskPage<Item, State>> {
   for (let next = request; ; next = { verb: 'snapshot-more' }) {

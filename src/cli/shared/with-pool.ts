@@ -4,13 +4,13 @@
  */
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { ControlClient, reachDaemon } from '../../daemon/client/control-client.js';
-import type { StopProgress } from '../../daemon/control/control-protocol.js';
-import { nodeNotRunning } from '../../daemon/config/cluster-settings.js';
-import { poolPaths, type Folders } from '../../daemon/config/folders.js';
-import { launchDaemon, type Launched } from '../../daemon/client/launch.js';
-import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
-import { refuseMountedPool, refuseOpenPool } from '../../daemon/client/pool-status.js';
+import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
+import type { StopProgress } from '../../admin/control-protocol.js';
+import { nodeNotRunning } from '../../config/cluster-settings.js';
+import { poolPaths, type Folders } from '../../config/folders.js';
+import { launchDaemon, type Launched } from '../../process/launch.js';
+import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { refuseMountedPool, refuseOpenPool } from '../../admin/client/pool-status.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
 
@@ -113,7 +113,7 @@ async function joinOrLaunch(
       // A person may take long to type, so this comes before the lock.
       const keys = await unlockToOpen(context, definition);
       // Loaded on demand, because a command that finds a daemon does not need it.
-      const { withOpeningLock } = await import('../../daemon/client/opening-lock.js');
+      const { withOpeningLock } = await import('../../admin/client/opening-lock.js');
       const opened = await withOpeningLock(folders, definition.name, async () => {
         const justOpened = await join(folders, definition, quiet);
         if (justOpened !== undefined) return justOpened;

@@ -1,6 +1,6 @@
 /** The audit trail: S3 requests and administrative actions, the newest first. */
 import { useState } from 'preact/hooks';
-import type { AuditPage, AuditSearchRequest } from '../../daemon/control/access-protocol.js';
+import type { AuditPage, AuditSearchRequest } from '../../admin/access/reports.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { nowMs } from '../ui/clock.js';

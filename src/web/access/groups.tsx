@@ -1,6 +1,6 @@
 /** The list of groups, and the page of one group. */
 import { useState } from 'preact/hooks';
-import type { GroupDetails, GroupReport } from '../../daemon/control/account-report.js';
+import type { GroupDetails, GroupReport } from '../../admin/accounts/account-report.js';
 import { control } from '../api/client.js';
 import { listAll, Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';

@@ -1,7 +1,7 @@
 /** Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows it. */
 import { useState } from 'preact/hooks';
 import { DAY_SECONDS } from '../../base/limits.js';
-import type { KeyReport, NewKeyReport } from '../../daemon/control/account-report.js';
+import type { KeyReport, NewKeyReport } from '../../admin/accounts/account-report.js';
 import { control } from '../api/client.js';
 import { listAll, Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';

@@ -1,8 +1,8 @@
 /** The parts that the views of users, groups and policies share. */
 import { Fragment, type ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { MissingReport } from '../../daemon/control/account-report.js';
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
+import type { MissingReport } from '../../admin/accounts/account-report.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
 import { control } from '../api/client.js';
 import { listAll } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';

@@ -1,6 +1,6 @@
 /** The list of identity policies, and the page of one policy. */
 import { useState } from 'preact/hooks';
-import type { PolicyDetails, PolicyReport } from '../../daemon/control/account-report.js';
+import type { PolicyDetails, PolicyReport } from '../../admin/accounts/account-report.js';
 import { control } from '../api/client.js';
 import { listAll, Listing } from '../buckets/listing.js';
 import { indented, policyText } from '../buckets/policy.js';

@@ -1,6 +1,6 @@
 /** The policy tester. It asks the S3 server's own authoriser, as `ostraka policy test` does. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import type { AccessRequest, DecisionReport } from '../../daemon/control/access-protocol.js';
+import type { AccessRequest, DecisionReport } from '../../admin/access/reports.js';
 import { ACTIONS, targetOf, type Action } from '../../frontend/s3/policy/actions.js';
 import { control } from '../api/client.js';
 import { indented } from '../buckets/policy.js';

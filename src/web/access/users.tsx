@@ -1,6 +1,6 @@
 /** The list of S3 users, and the page of one user. */
 import { useState } from 'preact/hooks';
-import type { UserDetails, UserReport } from '../../daemon/control/account-report.js';
+import type { UserDetails, UserReport } from '../../admin/accounts/account-report.js';
 import { ApiError, control } from '../api/client.js';
 import { listAll, Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';

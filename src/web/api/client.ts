@@ -1,6 +1,6 @@
 /** Sends the requests of the browser application, with the session's token, and turns every failure into an `ApiError`. */
-import type { ShareReport } from '../../daemon/control/access-protocol.js';
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
+import type { ShareReport } from '../../admin/access/reports.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
 import {
   CONNECTION_HEADER,
   INLINE_PARAMETER,

@@ -1,6 +1,6 @@
 /** The dialogs that create, open and delete a bucket. */
 import { useState } from 'preact/hooks';
-import type { UserReport } from '../../daemon/control/account-report.js';
+import type { UserReport } from '../../admin/accounts/account-report.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField } from '../ui/field.js';
 import { useLoad } from '../ui/load.js';

@@ -1,7 +1,7 @@
 /** Fetches and shows the lists of buckets and accounts, which may be long. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Page } from '../../daemon/control/s3-report.js';
+import type { Page } from '../../monitoring/api/server-report.js';
 import { control } from '../api/client.js';
 import { TextField } from '../ui/field.js';
 import { formatCount } from '../ui/format.js';

@@ -1,6 +1,6 @@
 /** The Buckets page: the list at `#/buckets`, and the settings of one bucket at `#/buckets/NAME`. */
 import { useState } from 'preact/hooks';
-import type { BucketReport } from '../../daemon/control/s3-report.js';
+import type { BucketReport } from '../../monitoring/api/server-report.js';
 import { Button } from '../ui/button.js';
 import { formatTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';

@@ -1,6 +1,6 @@
 /** The operator's buckets, through the requests of `ostraka bucket` and `ostraka lifecycle`. */
-import type { LifecycleReport } from '../../daemon/control/lifecycle-protocol.js';
-import type { BucketAccessReport, BucketReport } from '../../daemon/control/s3-report.js';
+import type { LifecycleReport } from '../../pool/lifecycle/lifecycle-report.js';
+import type { BucketAccessReport, BucketReport } from '../../monitoring/api/server-report.js';
 import { ApiError, control } from '../api/client.js';
 import { listAll } from './listing.js';
 import type { BucketSource } from './source.js';

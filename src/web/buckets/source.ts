@@ -1,5 +1,5 @@
 /** What the Buckets page needs from a pool. The operator gets it through the control protocol, and a user through the S3 API. */
-import type { BucketReport } from '../../daemon/control/s3-report.js';
+import type { BucketReport } from '../../monitoring/api/server-report.js';
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
 
 /** The S3 API lists only a bucket's name and time. */

@@ -1,5 +1,5 @@
 /** Everything that the status says about one disk. */
-import type { DiskReport, StatusReport } from '../../daemon/control/status-report.js';
+import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
 import { Dialog } from '../ui/dialog.js';
 import { formatBytes, formatCount, sentence } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';

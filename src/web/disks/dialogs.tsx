@@ -1,8 +1,8 @@
 /** The dialogs that add, replace and remove a disk. They send the same requests as `ostraka disk`. */
 import { useState } from 'preact/hooks';
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
-import type { DiskReport } from '../../daemon/control/status-report.js';
-import type { DiskAnswer } from '../../daemon/requests/disk-requests.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
+import type { DiskReport } from '../../monitoring/api/status-report.js';
+import type { DiskAnswer } from '../../admin/disks/operations.js';
 import { ApiError, control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';

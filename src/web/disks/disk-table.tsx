@@ -1,7 +1,7 @@
 /** The table of the disks, with the actions on each. */
-import type { ControlRequest } from '../../daemon/control/control-protocol.js';
-import type { DiskReport } from '../../daemon/control/status-report.js';
-import type { OutageAnswer } from '../../daemon/requests/outage-requests.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
+import type { DiskReport } from '../../monitoring/api/status-report.js';
+import type { OutageAnswer } from '../../admin/disks/outages.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';

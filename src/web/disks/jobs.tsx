@@ -1,7 +1,7 @@
 /** The list of the jobs, with their progress or last outcome, and the buttons that control them. */
 import { useState } from 'preact/hooks';
-import type { JobReport } from '../../daemon/control/status-report.js';
-import type { JobAction } from '../../daemon/jobs/jobs.js';
+import type { JobReport } from '../../monitoring/api/status-report.js';
+import type { JobAction } from '../../pool/jobs/jobs.js';
 import type { ScrubResult } from '../../durability/scrub/scrub.js';
 import { control } from '../api/client.js';
 import { isActive, jobName, JobProgress } from '../overview/job-progress.js';

@@ -1,7 +1,7 @@
 /** The dialogs that delete, restore from a snapshot, and ask for a name. Closing one stops its work after the present step. */
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { TaskPage } from '../../daemon/control/paged-task.js';
-import type { RestoreFailure, RestoreOmission } from '../../daemon/control/snapshot-report.js';
+import type { TaskPage } from '../../admin/api/paged-task.js';
+import type { RestoreFailure, RestoreOmission } from '../../admin/snapshots/reports.js';
 import type { RestoreProgress } from '../../namespace/api/snapshots.js';
 import { withConnection } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';

@@ -1,5 +1,5 @@
 /** Shows the facts about a file: its attributes, its tags, and the disks that hold it. */
-import type { WhereAnswer } from '../../daemon/requests/where.js';
+import type { WhereAnswer } from '../../admin/files/where.js';
 import { control } from '../api/client.js';
 import { errorText, formatBytes, formatCount, formatTime, plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';

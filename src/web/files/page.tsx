@@ -1,7 +1,7 @@
 /** The Files page. The fragment names the folder, and the snapshot or the deleted files to show. */
 import { useRef, useState } from 'preact/hooks';
-import type { TaskPage } from '../../daemon/control/paged-task.js';
-import type { SnapshotReport } from '../../daemon/control/snapshot-report.js';
+import type { TaskPage } from '../../admin/api/paged-task.js';
+import type { SnapshotReport } from '../../admin/snapshots/reports.js';
 import { control, withConnection } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Select } from '../ui/field.js';

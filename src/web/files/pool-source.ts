@@ -1,5 +1,5 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
-import type { ObjectPlace, VersionPage } from '../../daemon/control/s3-report.js';
+import type { ObjectPlace, VersionPage } from '../../monitoring/api/server-report.js';
 import type { RemovalReport, TagsReport, UploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
 import { escapeName, type Path } from './names.js';

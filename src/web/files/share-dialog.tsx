@@ -1,6 +1,6 @@
 /** Creates a link with which anyone can download a file for a while. */
 import { useState } from 'preact/hooks';
-import type { ShareReport } from '../../daemon/control/access-protocol.js';
+import type { ShareReport } from '../../admin/access/reports.js';
 import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';
 import { Dialog, FormDialog } from '../ui/dialog.js';

@@ -1,6 +1,6 @@
 /** The pool's events: the newest few on the overview, and the whole history on a page of its own. */
 import { useRef, useState } from 'preact/hooks';
-import type { EventPage, EventReport } from '../../daemon/control/event-protocol.js';
+import type { EventPage, EventReport } from '../../monitoring/api/event-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { formatAgo, formatTime } from '../ui/format.js';

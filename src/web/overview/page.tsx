@@ -1,5 +1,5 @@
 /** The overview, which shows the state of the pool at a glance. */
-import type { StatusReport } from '../../daemon/control/status-report.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
 import { Card, Page, type PageProps } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';

@@ -1,5 +1,5 @@
 /** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
-import type { HealthProblem, StatusReport } from '../../daemon/control/status-report.js';
+import type { HealthProblem, StatusReport } from '../../monitoring/api/status-report.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';

@@ -1,7 +1,7 @@
 /** The pool's status, which the shell polls for an operator and shares with every page. */
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { DiskReport, PoolHealth, ShownDiskState, StatusReport } from '../../daemon/control/status-report.js';
+import type { DiskReport, PoolHealth, ShownDiskState, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Tone } from './indicators.js';
 import type { Load } from './load.js';
 

@@ -9,7 +9,7 @@ import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, mountsToWaitFor } from '../../../src/cli/mounting/mounts-to-wait-for.js';
 import { checkScrubCalendar } from '../../../src/cli/mounting/scrub-calendar.js';
 import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../src/cli/mounting/service-units.js';
-import { parseMountOptions } from '../../../src/daemon/config/mount-options.js';
+import { parseMountOptions } from '../../../src/config/mount-options.js';
 import { TestPool, exists, mainProgram } from '../../support/pool.js';
 import { longOnly } from '../../support/tier.js';
 

@@ -10,10 +10,10 @@ import { serveFiles } from '../../../src/cluster/files/file-server.js';
 import { LeaderLink } from '../../../src/cluster/files/leader-link.js';
 import { RemoteNamespace } from '../../../src/cluster/files/remote-namespace.js';
 import { connectLocally } from '../../../src/cluster/peers/wire.js';
-import { ensureFolder, ownFolders } from '../../../src/daemon/config/folders.js';
-import { readDefinition } from '../../../src/daemon/config/pool-definition.js';
-import { nativeEnvironment } from '../../../src/daemon/pool/environment.js';
-import { openPool } from '../../../src/daemon/pool/open-pool.js';
+import { ensureFolder, ownFolders } from '../../../src/config/folders.js';
+import { readDefinition } from '../../../src/config/pool-definition.js';
+import { nativeEnvironment } from '../../../src/pool/environment.js';
+import { openPool } from '../../../src/pool/open-pool.js';
 import { mountFuse } from '../../../src/frontend/fuse/mount.js';
 
 const [name = '', mountpoint = ''] = process.argv.slice(2);

@@ -10,7 +10,7 @@ import type { DiskFile } from '../../../src/disk/device/disk.js';
 import { openNativeDirectory } from '../../../src/disk/device/native-disk.js';
 import { SimulatedMachine } from '../../support/simulated/machine.js';
 import { freesParts } from '../../../src/disk/device/trial.js';
-import { fileSystemWarnings } from '../../../src/daemon/members/candidates.js';
+import { fileSystemWarnings } from '../../../src/pool/members/candidates.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 

@@ -1,8 +1,8 @@
 /** Tests the addresses of stores: their normal form, what is refused, and which of them overlap. */
 import t from 'tap';
 import { asOperatingError } from '../../../src/base/errors.js';
-import { describeZoneLoss, planVoters } from '../../../src/daemon/config/code.js';
-import { parseStoreDisks } from '../../../src/daemon/members/store-disks.js';
+import { describeZoneLoss, planVoters } from '../../../src/config/code.js';
+import { parseStoreDisks } from '../../../src/pool/members/store-disks.js';
 import { normaliseStoreAddress, parseStoreAddress, storesOverlap, subAddress } from '../../../src/disk/s3/address.js';
 
 const at = (place: string, host = 'a'): string => `s3://${place}?endpoint=http://${host}.invalid`;

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { pathsOfBlobs } from '../../../src/daemon/jobs/blob-paths.js';
+import { pathsOfBlobs } from '../../../src/pool/jobs/blob-paths.js';
 import { check, repair } from '../../../src/durability/check/check.js';
 import { RULES } from '../../../src/durability/check/finding.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';

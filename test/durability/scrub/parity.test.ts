@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { KiB } from '../../../src/base/limits.js';
 import type { Location } from '../../../src/base/data/location.js';
-import { pathsOfBlobs } from '../../../src/daemon/jobs/blob-paths.js';
+import { pathsOfBlobs } from '../../../src/pool/jobs/blob-paths.js';
 import { reconstructShard } from '../../support/simulated/reference-codec.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
 import { check, repair, type CheckOptions } from '../../../src/durability/check/check.js';

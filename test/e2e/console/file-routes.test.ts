@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { chmod, chown, mkdir, open, readdir, readFile, rename, stat, symlink, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import type { VersionPage } from '../../../src/daemon/control/s3-report.js';
+import type { VersionPage } from '../../../src/monitoring/api/server-report.js';
 import { UPLOADS_MAX } from '../../../src/frontend/console/files/uploads.js';
 import { exists, TestPool, until } from '../../support/pool.js';
 import { FilesClient } from './files-client.js';

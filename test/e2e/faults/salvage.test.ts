@@ -1,10 +1,10 @@
 /** A file whose parity disagrees with its data gives EIO, and can be copied from a mount with `-o salvage`. */
 import { readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
-import { nativeEnvironment } from '../../../src/daemon/pool/environment.js';
-import { foldersOf } from '../../../src/daemon/config/folders.js';
-import { readDefinition } from '../../../src/daemon/config/pool-definition.js';
-import { openPool } from '../../../src/daemon/pool/open-pool.js';
+import { nativeEnvironment } from '../../../src/pool/environment.js';
+import { foldersOf } from '../../../src/config/folders.js';
+import { readDefinition } from '../../../src/config/pool-definition.js';
+import { openPool } from '../../../src/pool/open-pool.js';
 import { recordVerdict } from '../../../src/durability/survey/parity.js';
 import { decodeLocationRow } from '../../../src/index/schema/blob-rows.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';

@@ -2,7 +2,7 @@
 import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { VersionReport } from '../../../src/daemon/control/s3-report.js';
+import type { VersionReport } from '../../../src/monitoring/api/server-report.js';
 import { exists } from '../../support/pool.js';
 import type { RunResult } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

@@ -1,6 +1,6 @@
 /** Tests a pool whose disks are prefixes in another Ostraka pool. test/long/stores/ has the rest of its life. */
 import t from 'tap';
-import { inspectDisk } from '../../../src/daemon/members/inspect.js';
+import { inspectDisk } from '../../../src/pool/members/inspect.js';
 import { credentialsFile, TestStore } from '../../disk/s3/test-store.js';
 import { StorePool } from './store-pool.js';
 

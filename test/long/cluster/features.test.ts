@@ -3,8 +3,8 @@ import { GetObjectCommand, PutObjectCommand, type S3 } from '@aws-sdk/client-s3'
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import t, { type Test } from 'tap';
-import type { ShareReport } from '../../../src/daemon/control/access-protocol.js';
-import type { BucketReport } from '../../../src/daemon/control/s3-report.js';
+import type { ShareReport } from '../../../src/admin/access/reports.js';
+import type { BucketReport } from '../../../src/monitoring/api/server-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';

@@ -5,7 +5,7 @@ import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sd
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
-import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';

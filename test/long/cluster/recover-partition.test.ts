@@ -3,8 +3,8 @@ import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
 import { findRegistry } from '../../../src/cluster/registry/registry.js';
-import type { CheckResult } from '../../../src/daemon/jobs/check-job.js';
-import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/daemon/partition/recover-cluster.js';
+import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
+import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/node/partition/recover-cluster.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
 

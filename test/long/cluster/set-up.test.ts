@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
-import { createCluster } from '../../../src/daemon/node/membership.js';
+import { createCluster } from '../../../src/node/membership.js';
 import { environmentIn, TestStore } from '../../disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';

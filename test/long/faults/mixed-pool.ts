@@ -7,9 +7,9 @@ import { mkdir, open, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { ControlClient } from '../../../src/daemon/client/control-client.js';
-import type { ControlRequest } from '../../../src/daemon/control/control-protocol.js';
-import type { StatusReport } from '../../../src/daemon/control/status-report.js';
+import { ControlClient } from '../../../src/admin/socket/control-client.js';
+import type { ControlRequest } from '../../../src/admin/control-protocol.js';
+import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { TestPool, until, type PoolOptions, type Teardown } from '../../support/pool.js';
 import { describeTree, differences } from '../../support/tree.js';
 

@@ -62,7 +62,7 @@ t.test('disks that turn read-only while the pool is in use', async (t) => {
   const offline = async (): Promise<string[]> =>
     (await pool.status()).disks.filter(({ state }) => state === 'offline').map(({ path }) => path);
   await pool.mount();
-  // Too little for a pack, which would be written some time after the sync: with unsynced records lost it is `daemon/pool/lost-unsynced.test.ts`.
+  // Too little for a pack, which would be written some time after the sync: with unsynced records lost it is `pool/lost-unsynced.test.ts`.
   await writeFile(pool.at('small'), randomBytes(1000));
   for (let number = 0; number < 20; number++) await writeFile(pool.at(`medium${number}`), randomBytes(MiB / 4));
   await writeFile(pool.at('big'), randomBytes(9 * MiB));

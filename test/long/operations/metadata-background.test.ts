@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { filesIn, intact, LIMIT_MS, MARKED, Scene } from '../../daemon/jobs/metadata-scene.js';
+import { filesIn, intact, LIMIT_MS, MARKED, Scene } from '../../pool/jobs/metadata-scene.js';
 import { flipBit, rot } from '../../index/rot.js';
 import { until } from '../../support/pool.js';
 

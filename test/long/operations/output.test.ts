@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { shellWord } from '../../../src/base/printable.js';
 import { snakeCase } from '../../../src/base/values/snake-case.js';
 import { RELEASED_JOB_FIELDS } from '../../../src/cli/shared/json.js';
-import type { StatusReport } from '../../../src/daemon/control/status-report.js';
+import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { randomFile } from '../../support/tree.js';

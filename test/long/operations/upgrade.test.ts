@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { fingerprint } from '../../daemon/pool/copied-pool.js';
+import { fingerprint } from '../../pool/copied-pool.js';
 import { lacking, shell } from '../../support/place.js';
 import { exists, TestPool } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';

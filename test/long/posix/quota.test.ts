@@ -4,7 +4,7 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import t from 'tap';
-import type { QuotaReport } from '../../../src/daemon/requests/quota-requests.js';
+import type { QuotaReport } from '../../../src/admin/quotas/operations.js';
 import { TestPool } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 

@@ -3,7 +3,7 @@ import { rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { KeyReport, NewKeyReport, RotationReport } from '../../../src/daemon/control/account-report.js';
+import type { KeyReport, NewKeyReport, RotationReport } from '../../../src/admin/accounts/account-report.js';
 import { mainProgram } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

@@ -3,7 +3,7 @@ import { mkdir, readdir, rename, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { ShareReport } from '../../../src/daemon/control/access-protocol.js';
+import type { ShareReport } from '../../../src/admin/access/reports.js';
 import { allow, deny, policyOf, toEveryone } from '../../frontend/s3/access/fixture.js';
 import { codeOf } from '../../frontend/s3/operations/fixture.js';
 import { run } from '../../support/run.js';

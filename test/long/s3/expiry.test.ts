@@ -3,7 +3,7 @@ import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as sdk from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { LifecycleAction, UploadReport } from '../../../src/daemon/control/lifecycle-protocol.js';
+import type { LifecycleAction, UploadReport } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { TestPool, until } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 

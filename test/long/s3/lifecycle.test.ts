@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { LifecycleReport } from '../../../src/daemon/control/lifecycle-protocol.js';
+import type { LifecycleReport } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs';
 import { mkdir, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { reachDaemon } from '../../../src/daemon/client/control-client.js';
-import { foldersOf } from '../../../src/daemon/config/folders.js';
-import { readDefinition } from '../../../src/daemon/config/pool-definition.js';
-import type { VersionReport } from '../../../src/daemon/control/s3-report.js';
+import { reachDaemon } from '../../../src/admin/socket/control-client.js';
+import { foldersOf } from '../../../src/config/folders.js';
+import { readDefinition } from '../../../src/config/pool-definition.js';
+import type { VersionReport } from '../../../src/monitoring/api/server-report.js';
 import { sleep, TestPool } from '../../support/pool.js';
 
 t.test('a version that is deleted during a restart leaves the mount', async (t) => {

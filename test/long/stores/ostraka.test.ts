@@ -3,7 +3,7 @@ import t from 'tap';
 import { appendFile, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ControlClient } from '../../../src/daemon/client/control-client.js';
+import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { connectS3 } from '../../../src/disk/s3/connect.js';
 import { s3Error, type Exchange, type FaultyProxy } from '../../disk/s3/faulty-proxy.js';
 import { credentialsFile, TestStore } from '../../disk/s3/test-store.js';

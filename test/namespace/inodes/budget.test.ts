@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { WRITE_BACK_BYTES_MAX } from '../../../src/daemon/limits.js';
+import { WRITE_BACK_BYTES_MAX } from '../../../src/config/limits.js';
 import { Budget } from '../../../src/namespace/inodes/budget.js';
 import { BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../../../src/namespace/limits.js';
 import { contentOf, O_WRONLY, openPool, pattern, root, ROOT } from '../fixture.js';

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { pathsOf } from '../../../src/daemon/jobs/inode-paths.js';
+import { pathsOf } from '../../../src/pool/jobs/inode-paths.js';
 import { changedInode } from '../../../src/index/schema/inode-row.js';
 import { versionIdText } from '../../../src/namespace/api/version-ids.js';
 import { checkRows } from '../check.js';

@@ -4,7 +4,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import { BufferPool } from '../../../src/base/data/buffers.js';
-import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../../../src/daemon/limits.js';
+import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../../../src/config/limits.js';
 import { READ_CACHE_REST_MS } from '../../../src/namespace/limits.js';
 import { ReadCache, type CachedRange } from '../../../src/namespace/read/read-cache.js';
 import { ManualClock } from '../../disk/manual-clock.js';

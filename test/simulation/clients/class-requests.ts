@@ -4,8 +4,8 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { ClassRequest } from '../../../src/daemon/control/class-protocol.js';
-import type { Pool } from '../../../src/daemon/pool/pool.js';
+import type { ClassRequest } from '../../../src/monitoring/api/class-report.js';
+import type { Pool } from '../../../src/pool/pool.js';
 import { locationIn } from '../../../src/durability/survey/rows.js';
 import type { Row } from '../../../src/index/api/index-store.js';
 import { classOf } from '../../../src/index/schema/class-rows.js';

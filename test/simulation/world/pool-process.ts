@@ -1,5 +1,5 @@
 /** The state of one simulated daemon process. */
-import type { Pool } from '../../../src/daemon/pool/pool.js';
+import type { Pool } from '../../../src/pool/pool.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
 import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
 import type { SimulatedWorking } from './replicas.js';

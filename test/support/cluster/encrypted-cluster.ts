@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
-import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import { environmentIn, freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
 import { leaveNothing } from '../janitor.js';
 import { mainProgram, until, type Teardown } from '../pool.js';

@@ -18,7 +18,7 @@ import { watchBuckets, type BucketLocator } from '../../../src/cluster/partition
 import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
 import { Peers } from '../../../src/cluster/peers/peers.js';
 import { startRouter, type RouterOptions } from '../../../src/cluster/routing/router.js';
-import { PartitionFront } from '../../../src/daemon/partition/front.js';
+import { PartitionFront } from '../../../src/node/partition/front.js';
 import type { S3Server } from '../../../src/frontend/s3/api/server.js';
 import type { PoolObjects } from '../../../src/namespace/objects/pool-objects.js';
 import { KEY, USER } from '../../frontend/s3/server-rig.js';

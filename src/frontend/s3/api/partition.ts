@@ -1,4 +1,4 @@
-/** What the S3 server needs if its pool is a partition of a cluster. `daemon/partition/` supplies it. */
+/** What the S3 server needs if its pool is a partition of a cluster. `node/partition/` supplies it. */
 import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/errors.js';
 import type { Bucket, ObjectStore, Versions } from '../../../namespace/api/object-store.js';
 

@@ -8,7 +8,7 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
-import { requestLine } from '../../../../src/daemon/audit/request-line.js';
+import { requestLine } from '../../../../src/monitoring/audit/request-line.js';
 import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
 import { Keyring } from '../../../../src/frontend/s3/auth/keyring.js';
 import { issueToken, openToken } from '../../../../src/frontend/s3/auth/session-token.js';

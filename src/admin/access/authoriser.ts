@@ -1,0 +1,34 @@
+/** Gives the operator's commands the decisions that the S3 server would make, whether or not it runs. */
+import type { Clock } from '../../base/async/clock.js';
+import { Authoriser } from '../../frontend/s3/access/authoriser.js';
+import type { Decision, Sender, Wanted } from '../../frontend/s3/access/request.js';
+import type { ObjectStore } from '../../namespace/api/object-store.js';
+import { DEFAULT_REGION } from '../../config/s3-settings.js';
+import type { S3Report } from '../../monitoring/api/server-report.js';
+
+export interface AccessContext {
+  readonly store: ObjectStore;
+  /** Null if S3 is not enabled. */
+  readonly server: Pick<S3Report, 'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access'> | null;
+  readonly clock: Pick<Clock, 'now' | 'yield'>;
+}
+
+export function authoriserOf({ store, server, clock }: AccessContext): Authoriser {
+  return new Authoriser(store.accounts, {
+    region: server?.region ?? DEFAULT_REGION,
+    blockPublicAccess: server?.block_public_access,
+    clock,
+  });
+}
+
+/** Decides a request that has no headers, and reads the object's tags and ACL if the decision depends on them. */
+export async function decide(context: AccessContext, sender: Omit<Sender, 'headers' | 'query'>, wanted: Wanted): Promise<Decision> {
+  const authoriser = authoriserOf(context);
+  const headers = new Map<string, string>();
+  const ask = (object: Wanted['object']): Decision =>
+    authoriser.authorise({ ...sender, headers, query: new Map() }, { ...wanted, content: { headers }, object });
+  const { bucket, key, version } = wanted;
+  const decision = ask(undefined);
+  if (decision.needsObject !== true) return decision;
+  return ask((bucket && key !== undefined ? await context.store.head(bucket, key, version) : undefined) ?? null);
+}

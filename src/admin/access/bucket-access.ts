@@ -1,0 +1,68 @@
+/** Reports and changes the settings of a bucket that concern access. The operator is not subject to the bucket's policy. */
+import { OperatingError } from '../../base/errors.js';
+import { withoutByteOrderMark } from '../../base/values/text.js';
+import { isPublicGrant } from '../../frontend/s3/access/acl.js';
+import { PUBLIC_BLOCKS, type BucketRules } from '../../frontend/s3/access/bucket-rules.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
+import { parsePolicy } from '../../frontend/s3/policy/document.js';
+import { isPublic } from '../../frontend/s3/policy/public.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import type { BucketAccessReport, BucketReport } from '../../monitoring/api/server-report.js';
+import { authoriserOf, type AccessContext } from './authoriser.js';
+
+/** An omitted value is unchanged. */
+export interface AccessChange {
+  /** Null removes the policy. */
+  readonly policy?: string | null | undefined;
+  /** False removes the bucket's Block Public Access configuration. */
+  readonly private?: boolean | undefined;
+}
+
+function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketRules): BucketReport['public'] {
+  if (hasPublicPolicy && !blocks.has('RestrictPublicBuckets')) return 'yes';
+  if (blocks.has('IgnorePublicAcls')) return 'no';
+  return acl.grants.some(isPublicGrant) ? 'yes' : usesObjectAcls ? 'objects' : 'no';
+}
+
+export async function exposures(context: AccessContext, buckets: readonly Bucket[]): Promise<Map<Bucket, BucketReport['public']>> {
+  const authoriser = authoriserOf(context);
+  const found = new Map<Bucket, BucketReport['public']>();
+  for (const bucket of buckets) {
+    found.set(bucket, exposureOf(authoriser.rulesOf(bucket)));
+    // Parsing a large policy takes milliseconds.
+    if (bucket.settings.has(ACCESS_SETTINGS.policy)) await context.clock.yield();
+  }
+  return found;
+}
+
+export function accessReport(context: AccessContext, bucket: Bucket): BucketAccessReport {
+  const { policy, acl, ownership, blocks } = authoriserOf(context).rulesOf(bucket);
+  return {
+    policy: bucket.settings.get(ACCESS_SETTINGS.policy) ?? null,
+    policy_unreadable: policy === 'unreadable',
+    acl: acl.grants.map(({ to, permission }) => ({ grantee: typeof to === 'object' ? `user ${to.user}` : to, permission })),
+    ownership: ownership ?? null,
+    public_access_blocks: [...blocks],
+  };
+}
+
+/**
+ * Validates a change, and returns the settings to store, in an order in which no crash leaves the bucket more open than before or after.
+ * @throws OperatingError EINVAL
+ */
+export function settingsFor(context: AccessContext, bucket: Bucket, change: AccessChange): [string, string | undefined][] {
+  const { private: isPrivate } = change;
+  const policy = change.policy && withoutByteOrderMark(change.policy);
+  if (typeof policy === 'string' && isPublic(parsePolicy(policy, { kind: 'bucket', bucket: bucket.name }))) {
+    const byServer = context.server?.block_public_access === true;
+    if (byServer || (isPrivate ?? authoriserOf(context).rulesOf(bucket).blocks.has('BlockPublicPolicy')))
+      throw new OperatingError('EINVAL', 'the policy is public, and Block Public Access forbids that', {
+        hint: byServer ? 'The server was enabled with --block-public-access.' : "--no-private switches the bucket's blocks off.",
+      });
+  }
+  const settings: [string, string | undefined][] = [];
+  if (isPrivate === true) settings.push([ACCESS_SETTINGS.publicBlocks, PUBLIC_BLOCKS.join(',')], [ACCESS_SETTINGS.acl, undefined]);
+  if (policy !== undefined) settings.push([ACCESS_SETTINGS.policy, policy ?? undefined]);
+  if (isPrivate === false) settings.push([ACCESS_SETTINGS.publicBlocks, undefined]);
+  return settings;
+}

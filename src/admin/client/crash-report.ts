@@ -1,0 +1,60 @@
+/**
+ * Reports the failure of a pool's service, for a daemon that cannot do so itself. The lock of the event store keeps this apart from the next
+ * daemon, and the store's open trouble tells that daemon that the crash is reported already.
+ */
+import { systemClock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { ignoreFailure } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { reachDaemon } from '../socket/control-client.js';
+import { exists, type Folders, type PoolIdentity } from '../../config/folders.js';
+import { EventStore, openTrouble } from '../../monitoring/events/event-store.js';
+import { DAEMON_TROUBLE } from '../../monitoring/events/tracker.js';
+import { Dispatcher, pendingFor, retryDelayMs } from '../../monitoring/alerts/dispatcher.js';
+import { CRASH_RETRY_MS, STOP_GRACE_MS } from '../../monitoring/alerts/limits.js';
+import { receiversPath } from '../../monitoring/alerts/receivers.js';
+
+/** Words the variables that systemd gives to ExecStopPost=; see systemd.exec(5). */
+function causeOf({ SERVICE_RESULT: result, EXIT_CODE: how, EXIT_STATUS: status }: NodeJS.ProcessEnv): string {
+  if (result === 'watchdog') return 'the daemon hung and was killed';
+  if (result === 'oom-kill') return 'the daemon was killed for lack of memory';
+  if (result === 'timeout') return 'the daemon took too long to start or stop';
+  if (how === 'killed' || how === 'dumped') return `the daemon was killed by signal ${status}`;
+  return how === 'exited' ? `the daemon exited with status ${status}` : `systemd gives the result ${result}`;
+}
+
+/** Records the failure. Resolves with false if another process keeps the history, such as a daemon that was started by hand. */
+export async function recordServiceFailure(folders: Folders, pool: PoolIdentity, env: NodeJS.ProcessEnv, log: Log): Promise<boolean> {
+  const store = await EventStore.open(folders, pool, log);
+  if (store === undefined) return false;
+  const message =
+    `The pool's service failed: ${causeOf(env)}. Another message follows when the pool runs again. ` +
+    `"journalctl -u ostraka@${pool.name}" shows the cause.`;
+  store.state.running = false;
+  store.state.health = 'unknown';
+  openTrouble(store.state, systemClock.now().seconds, DAEMON_TROUBLE, { kind: 'daemon-failed', severity: 'critical', message });
+  await store.close();
+  return true;
+}
+
+/** Delivers the pending events, with retries, until they are delivered or a daemon takes over. The lock is free during each pause. */
+export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity, log: Log): Promise<void> {
+  const endMs = systemClock.monotonicMs() + CRASH_RETRY_MS;
+  for (let attempt = 1; systemClock.monotonicMs() < endMs && (await exists(receiversPath(folders, pool.name))); attempt++) {
+    const store = await EventStore.open(folders, pool, log);
+    if (store === undefined) return;
+    const dispatcher = new Dispatcher({ folders, pool, store, clock: systemClock, log });
+    await dispatcher.dispatch();
+    // A receiver that hangs must not keep the lock from the next daemon.
+    const stopWatching = repeatEvery(systemClock, STOP_GRACE_MS, async () => {
+      const daemon = await reachDaemon(folders, pool).catch(ignoreFailure);
+      daemon?.close();
+      if (daemon !== undefined) await dispatcher.stop();
+    });
+    await dispatcher.idle();
+    stopWatching();
+    await store.close();
+    if (dispatcher.receivers.every((receiver) => pendingFor(store.state, receiver).length === 0)) return;
+    await systemClock.sleep(retryDelayMs(attempt));
+  }
+}

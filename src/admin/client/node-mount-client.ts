@@ -1,0 +1,46 @@
+/** Reaches the process that serves a partition's mount on this node (../node/node-mount.ts). */
+import { systemClock } from '../../base/async/clock.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { partitionName } from '../../cluster/api/partition-name.js';
+import { serviceSocket } from '../../config/cluster-settings.js';
+import type { Folders } from '../../config/folders.js';
+import { definedPools } from '../../config/pool-definition.js';
+import { ControlClient } from '../socket/control-client.js';
+
+/** A mount's process that is stopped must not make the status of its partition hang. */
+const STATUS_MS = 5000;
+const WRITE_BACK_MS = 300_000;
+
+export const mountSocket = (folders: Folders, pool: string): string => serviceSocket(folders, pool, 'mount');
+
+/** Resolves with undefined if the partition is not mounted. */
+export function reachNodeMount(folders: Folders, pool: string): Promise<ControlClient | undefined> {
+  return ControlClient.connect(mountSocket(folders, pool));
+}
+
+/**
+ * Returns where a partition is mounted on this node, or null.
+ * @param verb `writers` also makes the kernel write back what programs have changed through mappings
+ */
+export async function nodeMountpoint(folders: Folders, pool: string, verb: 'status' | 'writers'): Promise<string | null> {
+  const client = await reachNodeMount(folders, pool);
+  const late = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client?.close());
+  try {
+    const answer = client?.request({ verb }) as Promise<{ readonly mountpoint: string | null }> | undefined;
+    return (await (verb === 'status' ? answer?.catch(ignoreFailure) : answer))?.mountpoint ?? null;
+  } finally {
+    late();
+    client?.close();
+  }
+}
+
+/** @throws OperatingError EBUSY if a partition of the cluster is mounted on this node */
+export async function refuseNodeMounts(folders: Folders, cluster: string): Promise<void> {
+  const defined = await definedPools(folders);
+  for (let partition = 0; defined.includes(partitionName(cluster, partition)); partition++) {
+    const pool = partitionName(cluster, partition);
+    const mountpoint = await nodeMountpoint(folders, pool, 'status');
+    if (mountpoint !== null)
+      throw new OperatingError('EBUSY', `pool "${pool}" is mounted at ${mountpoint}`, { hint: `Run "ostraka unmount ${pool}" first.` });
+  }
+}

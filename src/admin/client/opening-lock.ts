@@ -1,0 +1,32 @@
+/**
+ * When several commands find a pool closed at the same time, this lock lets one of them start the daemon while the others wait and then use
+ * it. Starting a daemon for each would load the machine for a minute, only to have all but one refused. The lock is just an optimisation:
+ * the locks on the disks decide which process owns the pool (I9).
+ */
+import { crashOnBug, isErrno } from '../../base/errors.js';
+import { openNativeDirectory } from '../../disk/device/native-disk.js';
+import { ensureFolder, poolPaths, type Folders } from '../../config/folders.js';
+
+/**
+ * Runs `open` unless another command holds the lock. The lock is released when `open` settles or the process exits.
+ * @returns undefined if another command holds the lock
+ */
+export async function withOpeningLock<T>(folders: Folders, pool: string, open: () => Promise<T>): Promise<T | undefined> {
+  const { opening } = poolPaths(folders, pool);
+  await ensureFolder(folders.run, true);
+  await ensureFolder(opening, true);
+  const directory = await openNativeDirectory(opening);
+  try {
+    // If locking fails for any other reason, proceed without the lock.
+    const free = await directory.lock().then(
+      () => true,
+      (error: unknown) => {
+        crashOnBug(error);
+        return !isErrno(error, 'EBUSY');
+      },
+    );
+    return free ? await open() : undefined;
+  } finally {
+    await directory.close();
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * Gets the status of a pool for the command: from its daemon if one runs, otherwise from its superblocks. It also has the related checks
+ * that verbs need: refusing a mounted pool, waiting for a daemon to exit, and removing a dead daemon's mount.
+ */
+import { readFile } from 'node:fs/promises';
+import { systemClock } from '../../base/async/clock.js';
+import { describeProcess } from '../../base/describe-process.js';
+import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
+import { reachDaemon, type ControlClient } from '../socket/control-client.js';
+import { nodeNotRunning } from '../../config/cluster-settings.js';
+import type { Folders } from '../../config/folders.js';
+import type { PoolDefinition } from '../../config/pool-definition.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
+
+const EXIT_POLL_MS = 20;
+/** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
+const OWNER_LIMIT_MS = 10_000;
+const OWNER_POLL_MS = 250;
+
+/** Asks the daemon for the status, or examines the disks if no daemon runs. */
+export async function poolStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
+  return (await daemonStatus(folders, definition)) ?? offlineStatus(folders, definition);
+}
+
+/** Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or warnings. */
+export async function requestStatus(client: ControlClient): Promise<StatusReport> {
+  const report = (await client.request({ verb: 'status' })) as Omit<StatusReport, 'problems' | 'warnings'> & Partial<StatusReport>;
+  return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [], encrypted: report.encrypted ?? false };
+}
+
+/** Returns the daemon's status report, or undefined if no daemon runs. */
+async function daemonStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport | undefined> {
+  const client = await reachDaemon(folders, definition);
+  if (client === undefined) return undefined;
+  try {
+    return await requestStatus(client);
+  } catch (error) {
+    // The daemon may have exited between the connection and the request.
+    if (!(error instanceof OperatingError) || error.code !== 'ECONNRESET') throw error;
+    return undefined;
+  } finally {
+    client.close();
+  }
+}
+
+/**
+ * A command calls this before it changes a whole pool without going through a daemon.
+ * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or open for a command
+ */
+export async function refuseMountedPool(folders: Folders, definition: PoolDefinition): Promise<void> {
+  await refuseServedPool(folders, definition);
+  await refuseWaitingMount(definition);
+}
+
+/** @throws OperatingError EBUSY with the pid of the daemon that answers */
+async function refuseServedPool(folders: Folders, definition: PoolDefinition): Promise<void> {
+  const status = await daemonStatus(folders, definition);
+  if (status === undefined) return;
+  const { daemon_pid: pid, mountpoint, work } = status;
+  if (pid !== null && work !== null)
+    throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
+      hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
+    });
+  if (pid !== null && mountpoint === null)
+    throw new OperatingError('EBUSY', `pool "${definition.name}" is already served without a mount, by process ${pid}`, {
+      hint: `Stop it first: ostraka stop ${definition.name}`,
+    });
+  if (pid !== null)
+    throw new OperatingError('EBUSY', `pool "${definition.name}" is already mounted at ${mountpoint ?? '?'}, by process ${pid}`, {
+      hint: `Unmount it first: ostraka unmount ${definition.name}`,
+    });
+}
+
+/**
+ * Calls `open`, and retries for a short time while another process holds the disks or the mount waits for its next daemon.
+ * @throws OperatingError EBUSY if the pool stays in use; and whatever `open` throws
+ */
+export async function openWhenFree<T>(folders: Folders, definition: PoolDefinition, open: () => Promise<T>): Promise<T> {
+  for (const endMs = systemClock.monotonicMs() + OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_POLL_MS)) {
+    await refuseServedPool(folders, definition);
+    try {
+      await refuseWaitingMount(definition);
+      return await open();
+    } catch (error) {
+      if (!isErrno(error, 'EBUSY') || systemClock.monotonicMs() > endMs) throw error;
+    }
+  }
+}
+
+async function offlineStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
+  if (definition.cluster !== undefined) throw nodeNotRunning(definition.name, definition.cluster);
+  await refuseWaitingMount(definition);
+  const { lastMountpoint } = definition;
+  const dead = lastMountpoint !== null && (await isStale(lastMountpoint));
+  // A command that finds a daemon does not need the code that examines disks.
+  const { reportClosedPool } = await import('../../monitoring/status/closed-pool-report.js');
+  return reportClosedPool(folders, definition, dead ? lastMountpoint : undefined);
+}
+
+/**
+ * No other process may open the pool between two daemons of a mount, or the mount would be lost.
+ * @throws OperatingError EBUSY
+ */
+export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinition): Promise<void> {
+  if (lastMountpoint === null || !(await isWaitingMount(lastMountpoint, name).catch(orElse(false)))) return;
+  throw new OperatingError('EBUSY', `pool "${name}" is mounted, and its daemon is being replaced`, {
+    path: lastMountpoint,
+    hint: `Try again in a moment. If this persists, the mount has no daemon. Remove it with: umount -f -l ${lastMountpoint}`,
+  });
+}
+
+/**
+ * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its reach.
+ * @throws OperatingError EBUSY if a process has locked the pool's disks
+ */
+export async function refuseOpenPool({ name, poolId, members, cluster }: PoolDefinition): Promise<void> {
+  // The stores of a cluster have no locks.
+  if (cluster !== undefined) return;
+  const { lockOwner } = await import('../../pool/members/inspect.js');
+  // Check all disks concurrently, because each hung disk takes 30 seconds.
+  const owners = await Promise.all(members.map(({ directory }) => lockOwner(directory, poolId)));
+  const owner = owners.find((pid) => pid !== undefined);
+  if (owner === undefined) return;
+  throw new OperatingError('EBUSY', `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`, {
+    hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
+  });
+}
+
+/** A mount point whose directory is gone is not mounted. */
+function isStale(mountpoint: string): Promise<boolean> {
+  return isStaleMount(mountpoint).catch(orElse(false));
+}
+
+/** Removes the mount that a dead daemon left, and returns whether there was one. The caller has checked that no daemon runs. */
+export async function cleanDeadMount({ lastMountpoint }: PoolDefinition): Promise<boolean> {
+  return lastMountpoint !== null && (await isStale(lastMountpoint)) && (await cleanStaleMount(lastMountpoint)) > 0;
+}
+
+/** Resolves when the process has exited, even if it is still a zombie. In a container, process 1 may never reap it. */
+export async function waitForExit(pid: number): Promise<void> {
+  while (await runs(pid)) await systemClock.sleep(EXIT_POLL_MS);
+}
+
+/** Returns whether the process exists and is not a zombie. */
+export async function runs(pid: number): Promise<boolean> {
+  try {
+    const stat = await readFile(`/proc/${pid}/stat`, 'latin1');
+    // The state follows the process name, which may itself contain parentheses.
+    return !/^ [ZX]/.test(stat.slice(stat.lastIndexOf(')') + 1));
+  } catch (thrown) {
+    crashOnBug(thrown);
+    return false;
+  }
+}

@@ -1,0 +1,178 @@
+/** Handles `ostraka disk offline` and `disk online`. ../members/planned-outages.ts keeps the disks offline. */
+import { readdir, readlink, realpath } from 'node:fs/promises';
+import { must } from '../../base/assert.js';
+import { systemClock } from '../../base/async/clock.js';
+import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import { takesWrites, type SetMember } from '../../disk/disk-set.js';
+import type { Member } from '../../disk/identity/membership.js';
+import { blobsThatNeed } from '../../durability/survey/disk-use.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import type { ControlRequest } from '../control-protocol.js';
+import { usesDisk } from '../../pool/members/class-disks.js';
+import { findMember } from '../../pool/members/membership-changer.js';
+import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
+import type { Pool } from '../../pool/pool.js';
+import { probeDisksNow } from './operations.js';
+
+/** How long to wait for the calls in flight on a disk to end, and for its files to be closed. A stalled call fails within this time. */
+const CLOSE_LIMIT_MS = 35_000;
+const CLOSE_POLL_MS = 20;
+
+/** The state of a disk after `disk offline` or `disk online`. */
+export interface OutageAnswer {
+  readonly disk: Pick<Member, 'number' | 'id' | 'role' | 'voter'> & {
+    readonly path: string;
+    readonly present: boolean;
+    readonly taken_offline: boolean;
+    /** Why the disk is not present. */
+    readonly reason: string | null;
+  };
+  /** False if the disk had been taken offline already or, for `disk online`, had not been. */
+  readonly changed: boolean;
+  /** Whether this daemon can run heal, which a read-only one cannot. */
+  readonly heals: boolean;
+  readonly warnings: readonly string[];
+}
+
+/** @throws OperatingError EBUSY if the pool needs the disk; EROFS for 'offline' while the pool is read-only */
+export async function handleOutageRequest(
+  pool: Pool,
+  request: Extract<ControlRequest, { verb: 'offline' | 'online' }>,
+): Promise<OutageAnswer> {
+  const { diskSet } = pool;
+  if (pool.log.external !== undefined)
+    throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
+      hint: 'Stop or start the store itself. The cluster works without it, and heals it when it returns.',
+    });
+  const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
+  const { number, id, role, voter, directory } = findMember(diskSet.membership, request.disk, (each) => diskSet.disk(each)?.directory);
+  const before = { path: diskSet.disk(number)?.directory ?? directory, offline: outages.has(id) };
+  const warnings = request.verb === 'offline' ? await takeOffline(pool, outages, number) : await bringOnline(pool, outages, id);
+  const { disk, reason } = setMember(pool, number);
+  const state = { present: disk !== undefined, taken_offline: outages.has(id), reason: reason?.message ?? null };
+  return {
+    disk: { number, id, role, voter, path: disk?.directory ?? before.path, ...state },
+    changed: before.offline !== outages.has(id),
+    heals: pool.services !== undefined,
+    warnings,
+  };
+}
+
+function setMember({ diskSet }: Pool, number: number): SetMember {
+  const found = diskSet.members().find(({ member }) => member.number === number);
+  if (found === undefined) throw new OperatingError('ENOENT', `disk ${number} has just left the pool`);
+  return found;
+}
+
+async function takeOffline(pool: Pool, outages: PlannedOutages, number: number): Promise<string[]> {
+  const { members, diskSet } = pool;
+  if (outages.has(setMember(pool, number).member.id)) return [];
+  if (members === undefined)
+    throw new OperatingError('EROFS', 'a disk cannot be taken offline while the pool is read-only', {
+      hint: pool.readOnlyReason ?? 'It was mounted read-only. Unmount it first.',
+    });
+  await probeDisksNow(pool);
+  const open = diskSet.disk(number)?.directory;
+  const realPath = open === undefined ? undefined : await realpath(open).catch(ignoreFailure);
+  await members.exclusively(async () => {
+    refuseNeededForWrites(pool, number);
+    await refuseNeededForReads(pool, number);
+    // A voter may have fallen behind while the blobs were counted.
+    refuseNeededForWrites(pool, number);
+    const { member, disk } = setMember(pool, number);
+    const directory = disk?.directory ?? member.directory;
+    await outages.add(member.id, directory);
+    diskSet.reportFailure(number, takenOffline(directory));
+  });
+  // This ends an attempt to open the disk that was already running.
+  await probeDisksNow(pool);
+  const closed = realPath === undefined || (await becomesUnused(realPath));
+  const exposed = classesOn(pool, number).filter(({ k, left }) => left <= k);
+  return [
+    ...(closed ? [] : [`disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`]),
+    ...exposed.map(({ title }) => `no redundancy is left${title === undefined ? '' : ` in ${title}`} until a disk is back online.`),
+  ];
+}
+
+/** The writable data disks, apart from this one. */
+function otherDisks({ diskSet }: Pool, number: number): SetMember[] {
+  return diskSet
+    .members()
+    .filter((each) => each.member.number !== number && each.member.role === 'data' && each.member.state !== 'failed' && takesWrites(each));
+}
+
+/** Returns the classes that use a disk, each with the number of its other writable disks. The only class of a pool has no title. */
+function classesOn(pool: Pool, number: number): { title: string | undefined; k: number; left: number }[] {
+  const { defined } = pool.namespace.classes;
+  const using = setMember(pool, number).member.role === 'data' ? defined.all().filter((need) => usesDisk(defined, need, number)) : [];
+  return using.map((need) => ({
+    title: defined.areUsed ? `the class ${need.name}` : undefined,
+    k: need.k,
+    left: otherDisks(pool, number).filter(({ member }) => usesDisk(defined, need, member.number)).length,
+  }));
+}
+
+function needed(number: number, why: string): OperatingError {
+  return new OperatingError('EBUSY', `disk ${number} cannot be taken offline: ${why}`, {
+    hint: 'Bring back the other disks and let heal finish ("ostraka status" shows both), or unmount the pool for the work.',
+  });
+}
+
+function refuseNeededForWrites(pool: Pool, number: number): void {
+  const { membership } = pool.diskSet;
+  const { state, voter } = setMember(pool, number).member;
+  if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} was declared failed, and is not in use`);
+  // The drain would continue by rebuilding the disk's shards from the others.
+  if (state === 'draining')
+    throw new OperatingError('EBUSY', `disk ${number} cannot be taken offline: it is being drained`, {
+      hint: 'Remove it once it is empty, or stop the drain with "ostraka disk drain --cancel".',
+    });
+  for (const { title = 'the pool', k, left } of classesOn(pool, number))
+    if (left < k) throw needed(number, `${title} needs ${plural(k, 'disk')} to read and write, and ${left} would be left`);
+  const { acknowledgements } = votersOf(membership);
+  const voters = pool.log.voters().filter((each) => each.number !== number && (each.state === 'online' || each.state === 'damaged')).length;
+  if (voter && voters < acknowledgements)
+    throw needed(number, `a change needs ${plural(acknowledgements, 'up-to-date voter')}, and ${voters} would be left`);
+}
+
+async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
+  const { diskSet, namespace, index } = pool;
+  const others = otherDisks(pool, number).map(({ disk }) => disk);
+  // After the sync, the index lists every shard that the disk has received.
+  await namespace.syncAll();
+  if (setMember(pool, number).member.role !== 'data') return;
+  const usable = (other: number): boolean =>
+    diskSet.members().some(({ member, disk }) => member.number === other && member.state !== 'failed' && disk !== undefined);
+  const blobs = await blobsThatNeed(index, systemClock, number, usable);
+  if (blobs > 0) throw needed(number, `${plural(blobs, 'blob')} could not be read without it`);
+  // The count misses blobs that were written in the meantime. Those have enough shards elsewhere if the other disks stayed online.
+  const now = otherDisks(pool, number).map(({ disk }) => disk);
+  if (others.some((disk) => !now.includes(disk))) throw needed(number, 'another disk has just gone offline');
+}
+
+/**
+ * Waits until this process has no descriptor at or below a directory, and resolves with false if it gives up. The disk's threads and those
+ * of SQLite each close their files in the background, and only the kernel knows of them all.
+ */
+async function becomesUnused(directory: string): Promise<boolean> {
+  const prefix = directory.replace(/\/?$/, '/');
+  for (
+    const endMs = systemClock.monotonicMs() + CLOSE_LIMIT_MS;
+    systemClock.monotonicMs() < endMs;
+    await systemClock.sleep(CLOSE_POLL_MS)
+  ) {
+    let used = false;
+    for (const descriptor of await readdir('/proc/self/fd').catch(orElse([])))
+      used ||= `${await readlink(`/proc/self/fd/${descriptor}`).catch(orElse(''))}/`.startsWith(prefix);
+    if (!used) return true;
+  }
+  return false;
+}
+
+async function bringOnline(pool: Pool, outages: PlannedOutages, id: Member['id']): Promise<string[]> {
+  await outages.remove(id);
+  // The background services start heal when the disk has returned.
+  await probeDisksNow(pool);
+  return [];
+}

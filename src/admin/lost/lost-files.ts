@@ -1,0 +1,110 @@
+/** Handles the requests of `ostraka lost`, which lists the files that have lost data, puts their data back, or gives it up. */
+import { Buffer } from 'node:buffer';
+import { systemClock } from '../../base/async/clock.js';
+import type { BlobId } from '../../base/data/ids.js';
+import { OperatingError, refuse } from '../../base/errors.js';
+import { LOST_BLOBS_MAX } from '../../durability/limits.js';
+import { isKnownLost, LostFile, lostBytesOf, type FileId } from '../../durability/recover/lost-file.js';
+import { extents } from '../../durability/survey/rows.js';
+import { endangeredRows, rowLocation } from '../../durability/survey/survey.js';
+import { classOf } from '../../index/schema/class-rows.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
+import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
+import type { Piece } from '../../namespace/content/lost-extents.js';
+import { LOST_FILES_MAX, type ControlRequest } from '../control-protocol.js';
+import { pathInSnapshot } from '../../pool/jobs/blob-paths.js';
+import { pathsByInode } from '../../pool/jobs/inode-paths.js';
+import type { Pool } from '../../pool/pool.js';
+import { putBack, type PutBack } from './put-back.js';
+
+type LostRequest = Extract<ControlRequest, { verb: `lost-${string}` }>;
+
+export interface ListedLoss extends FileId {
+  /** Relative to the mount point, with one character for each byte; null if the file has no name. */
+  readonly path: string | null;
+  /** The length of its extents in lost blobs, of which parts may still be readable. */
+  readonly bytes: number;
+}
+
+export interface LostList {
+  readonly files: readonly ListedLoss[];
+  /** The list is cut off. */
+  readonly more: boolean;
+}
+
+export interface GivenUp {
+  readonly bytes: number;
+}
+
+export async function handleLostRequest(pool: Pool, request: LostRequest): Promise<LostList | PutBack | GivenUp> {
+  if (request.verb === 'lost-list') return list(pool, request.givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool));
+  const { services } = pool;
+  if (services === undefined) throw new OperatingError('EROFS', 'the pool is read-only', { hint: pool.readOnlyReason });
+  const open = (id: FileId): Promise<LostFile> => LostFile.open({ ...pool, clock: systemClock }, id);
+  try {
+    if (request.verb === 'lost-put-back') return await putBack(pool, await open(request.file), request.copy, request.unverified);
+    const total = { extents: 0, bytes: 0 };
+    for (const id of request.files) await giveUp(pool, await open(id), total);
+    return total.extents > 0 ? { bytes: total.bytes } : refuse('EALREADY', 'no lost data is left to give up');
+  } finally {
+    await pool.index.durable();
+    // The newest index backup refers to the lost blobs, and they count against the pool's health until it is replaced.
+    await services.renewal.releaseNow();
+  }
+}
+
+async function lostBlobs({ index }: Pool): Promise<Set<BlobId>> {
+  const lost = new Set<BlobId>();
+  for await (const rows of endangeredRows(index, systemClock))
+    for (const { blob } of rows.filter((row) => row !== undefined))
+      if (lost.size < LOST_BLOBS_MAX && (await isKnownLost(index, await rowLocation(index, blob)))) lost.add(blob);
+  return lost;
+}
+
+async function list({ index, namespace }: Pool, blobs: ReadonlySet<BlobId>): Promise<LostList> {
+  const found: { ino: number; snapshot: number | undefined; bytes: number }[] = [];
+  if (blobs.size === 0) return { files: [], more: false };
+  for await (const { ino, generation, extent } of extents({ view: index, pause: () => systemClock.yield() })) {
+    if (extent.kind !== 'blob' || !blobs.has(extent.blob)) continue;
+    const snapshot = generation < SAVED_GENERATION ? undefined : generation - SAVED_GENERATION;
+    // The collector drops a replaced content.
+    if (snapshot === undefined && (await namespace.metadataStore.inode(ino))?.generation !== generation) continue;
+    const last = found.at(-1);
+    if (last?.ino === ino && last.snapshot === snapshot) last.bytes += extent.bytes;
+    else if (found.push({ ino, snapshot, bytes: extent.bytes }) > LOST_FILES_MAX) break;
+  }
+  const shown = found.slice(0, LOST_FILES_MAX);
+  const live = shown.flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : []));
+  const paths = await pathsByInode(index, systemClock, live);
+  const files: ListedLoss[] = [];
+  for (const file of shown)
+    files.push({
+      ...file,
+      path: (file.snapshot === undefined ? paths.get(file.ino) : await pathInSnapshot(index, systemClock, file)) ?? null,
+    });
+  return { files, more: found.length > shown.length };
+}
+
+/** Keeps what can still be read. It adds the extents that it replaces, and the bytes that it gives up, to `total`. */
+async function giveUp({ namespace }: Pool, file: LostFile, total: { extents: number; bytes: number }): Promise<void> {
+  for await (const { row, location, pieces } of file.lostExtents()) {
+    if (location === undefined) continue;
+    await namespace.lostExtents.replace(row, joined(pieces), classOf(file.inode));
+    total.extents++;
+    total.bytes += lostBytesOf(pieces);
+  }
+}
+
+/** Joins neighbours that are both lost or both readable. */
+function joined(pieces: readonly Piece[]): Piece[] {
+  const runs: Piece[][] = [];
+  for (const piece of pieces) {
+    const run = runs.at(-1);
+    if (run !== undefined && (run[0]?.data === undefined) === (piece.data === undefined)) run.push(piece);
+    else runs.push([piece]);
+  }
+  return runs.map((run) => ({
+    bytes: run.reduce((sum, { bytes }) => sum + bytes, 0),
+    data: run[0]?.data && Buffer.concat(run.flatMap(({ data }) => data ?? [])),
+  }));
+}

@@ -1,0 +1,89 @@
+/** Removes what a pool keeps on this machine apart from its disks: state, run files, files in shared memory, and last its definition. */
+import { lstat, rm, rmdir } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
+import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
+import { openNativeDirectory } from '../../disk/device/native-disk.js';
+import { AUDIT_FILE_NAME } from '../../monitoring/audit/line.js';
+import { removeDestroyRecord, type DestroyRecord } from '../../config/destroy-record.js';
+import { daemonPaths, exists, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../../config/folders.js';
+import { definitionPath } from '../../config/pool-definition.js';
+import { adoptSharedPath } from '../../config/shared-files.js';
+import { EVENT_FILE_NAME, eventFolder } from '../../monitoring/events/event-store.js';
+import { outagesPath } from '../../pool/members/planned-outages.js';
+import { removeMountState } from '../../process/takeover.js';
+import { listOwn, removeOwn, type Layout } from '../../pool/offline/own-files.js';
+
+/** A pool's name may contain dots, but no other character that is special in a pattern. */
+function literal(name: string): string {
+  return name.replaceAll('.', '\\.');
+}
+
+function oneOf(...patterns: readonly string[]): RegExp {
+  return new RegExp(`^(${patterns.join('|')})$`);
+}
+
+async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout> {
+  const name = literal(pool.name);
+  const temporary = '(\\.\\d+\\.new)?';
+  // The pools "a" and "a-begun" both use recover-a-begun.ostraka, and it may be the other's only index.
+  const isUnique = async (other: string | undefined): Promise<boolean> =>
+    other === undefined || !(await exists(definitionPath(folders, other)));
+  const files = oneOf(
+    `${name}\\.log(\\.1)?`,
+    `${literal(basename(outagesPath(folders, pool)))}(\\.new)?`,
+    `export-${name}-\\d+\\.ostraka${temporary}`,
+    `recover-${name}-lost-files\\.txt`,
+    ...((await isUnique(/^(.+)-begun$/.exec(pool.name)?.[1])) ? [`recover-${name}\\.ostraka${temporary}`] : []),
+    ...((await isUnique(`${pool.name}-begun`)) ? [`recover-${name}-begun\\.ostraka${temporary}`] : []),
+  );
+  return {
+    files,
+    directories: [
+      [oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }],
+      [oneOf(literal(basename(eventFolder(folders, pool)))), { files: EVENT_FILE_NAME }],
+    ],
+  };
+}
+
+/** @param root may be a symbolic link, because it is a directory that the operator chose */
+async function removeBelow(root: string, layout: Layout): Promise<void> {
+  const opened = await openNativeDirectory(root).catch((error: unknown) => {
+    if (!isErrno(error, 'ENOENT')) throw error;
+  });
+  if (opened === undefined) return;
+  try {
+    await removeOwn(opened, await listOwn(opened, layout));
+  } finally {
+    await opened.close();
+  }
+}
+
+/** The caller has made sure that no daemon runs, and has emptied the disks. Every step may be repeated. */
+export async function destroyLocal(folders: Folders, name: string, { poolId, members }: DestroyRecord): Promise<void> {
+  const pool = { name, poolId };
+  const own = poolPaths(folders, name);
+  try {
+    await rm(await adoptSharedPath(folders, pool, 'journal'), { force: true });
+    await removeMountState(folders, pool);
+    // A killed daemon may have used another run directory.
+    for (const { socket } of [await daemonPaths(folders, pool), own]) {
+      if ((await lstat(socket).catch(ignoreFailure))?.isSocket() === true) await rm(socket, { force: true });
+      await removeBelow(dirname(socket), {
+        files: oneOf(`${literal(name)}\\.pid`),
+        directories: [[oneOf(`${literal(name)}\\.opening`), { files: /^ostraka\.lock$/ }]],
+      });
+    }
+    await unlinkSocket(folders, pool);
+    const replicas: Layout = { directories: [[oneOf(poolId), { files: /^working-[\w-]+\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]] };
+    await removeBelow(dirname(own.working), { directories: [[oneOf(literal(name)), replicas]] });
+    await removeBelow(folders.state, await stateLayout(folders, pool));
+    // Ostraka created the directories of these witnesses. One that is not empty stays.
+    for (const { directory } of members) if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreFailure);
+    await removeBelow(folders.config, { files: oneOf(`${literal(name)}\\.json\\.\\d+\\.new`, `${literal(name)}\\.alerts(\\.new)?`) });
+    await rm(definitionPath(folders, name), { force: true });
+    await syncFolder(folders.config);
+    await removeDestroyRecord(folders, name);
+  } catch (error) {
+    throw asOperatingError(error, { hint: `Correct the cause, and finish with: ostraka destroy ${name}` });
+  }
+}

@@ -1,0 +1,122 @@
+/** Writes the definition of an existing pool from its superblocks, for `ostraka import`. The disks are not changed. */
+import { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import { formatCode } from '../../base/values/code.js';
+import { withDirectory } from '../../disk/identity/disk-opener.js';
+import { findPools } from '../../disk/identity/find-pools.js';
+import type { Member, Membership } from '../../disk/identity/membership.js';
+import { isEncrypted, type Superblock } from '../../disk/identity/superblock.js';
+import { placeOpener, resolvePlace } from '../../disk/places.js';
+import { isMarked } from '../../disk/identity/unfinished.js';
+import type { Folders } from '../../config/folders.js';
+import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { findForeignDisks } from '../../pool/pool-disks.js';
+import { refuseMountedPool } from '../client/pool-status.js';
+import { notEncrypted } from '../../pool/key-check.js';
+
+export interface ImportOptions {
+  readonly folders: Folders;
+  readonly directories: readonly string[];
+  /** The pool's name on this machine. If undefined, the name stored on its disks is used. */
+  readonly name: string | undefined;
+  /** Called before the definition is written, to verify the operator's key. */
+  readonly verifyKey?: (definition: PoolDefinition, superblocks: readonly Superblock[]) => Promise<void>;
+  /** The key file that the definition of an encrypted pool is to name. */
+  readonly keyFile?: string | undefined;
+}
+
+export interface Imported {
+  readonly definition: PoolDefinition;
+  /** The last known directories of the members that were not given. */
+  readonly missing: readonly string[];
+}
+
+/**
+ * @throws OperatingError ENOENT or EBADMSG if a directory is not a disk; EINVAL if the disks belong to several pools; EIO if there are too
+ * few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from another history of the pool
+ */
+export async function importPool(options: ImportOptions): Promise<Imported> {
+  const { folders, directories, name: chosen } = options;
+  const wanted = [...new Set(directories.map(resolvePlace))];
+  const { pools, failures } = await findPools(placeOpener(), wanted);
+  for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
+  for (const { error } of failures) throw error;
+  const [pool, other] = pools;
+  if (pool === undefined || other !== undefined)
+    throw new OperatingError(
+      'EINVAL',
+      `the disks belong to ${pools.length} pools: ${pools.map(({ membership }) => `"${membership.poolName}"`).join(', ')}`,
+      {
+        hint: 'Import one pool at a time.',
+      },
+    );
+  const { membership, missing, superblocks } = pool;
+  const { cluster } = pool.settings;
+  if (cluster !== undefined)
+    throw new OperatingError('EINVAL', `these stores belong to cluster "${String(cluster)}", and cannot be imported as a pool`, {
+      hint: 'Add this machine with "ostraka cluster join". If the cluster has lost its etcd, see "ostraka recover --help".',
+    });
+  const encrypted = superblocks.some(isEncrypted);
+  checkEnough(membership, missing);
+  await checkFinished(membership, [...pool.found.values()]);
+  const name = chosen ?? membership.poolName;
+  const define = (known?: PoolDefinition): PoolDefinition => {
+    if (known !== undefined && known.poolId !== membership.poolId)
+      throw new OperatingError('EEXIST', `another pool is already named "${name}"`, {
+        hint: 'Import this pool under another name with --name NAME.',
+      });
+    if (known?.encryption !== undefined && !encrypted) throw notEncrypted(known);
+    return {
+      version: 1,
+      name,
+      poolId: membership.poolId,
+      code: formatCode(membership),
+      members: membership.members.map(({ number, id, role, directory }) => {
+        const before = known?.members.find((member) => member.id === id)?.directory;
+        return { number, id, role, directory: pool.found.get(number) ?? before ?? directory };
+      }),
+      // The first command that opens the pool copies the settings from the disks.
+      settings: known?.settings ?? {},
+      ...(known?.synced !== undefined && { synced: known.synced }),
+      lastMountpoint: known?.lastMountpoint ?? null,
+      ...(known?.s3 !== undefined && { s3: known.s3 }),
+      ...(known?.console !== undefined && { console: known.console }),
+      ...(encrypted && { encryption: { keyFile: options.keyFile ?? known?.encryption?.keyFile } }),
+    };
+  };
+  const existing = await findDefinition(folders, name);
+  let definition = define(existing);
+  if (existing !== undefined) await refuseMountedPool(folders, existing);
+  await options.verifyKey?.(definition, superblocks);
+  if (existing === undefined) await addDefinition(folders, definition);
+  else definition = await changeDefinition(folders, name, define);
+  return { definition, missing: missing.map(({ directory }) => directory) };
+}
+
+/** The definition must not be made from the membership of another history. */
+async function refuseForeignDisks({ poolId }: Membership, directories: readonly string[]): Promise<void> {
+  for (const [disk, { code, message }] of await findForeignDisks(placeOpener(), poolId, directories))
+    throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
+}
+
+/** Refuses a pool whose creation was interrupted. One disk without the unfinished mark proves that it was completed. */
+async function checkFinished({ poolName }: Membership, directories: readonly string[]): Promise<void> {
+  const marked = await Promise.all(directories.map((directory) => withDirectory(placeOpener(), directory, isMarked)));
+  if (!marked.every(Boolean)) return;
+  throw new OperatingError('EINVAL', `the creation of pool "${poolName}" was interrupted, and it holds no data`, {
+    hint: 'Create it again with "ostraka init".',
+  });
+}
+
+/** At most m data disks may be missing, so that every blob can be read. Missing voters only make the pool read-only. */
+function checkEnough(membership: Membership, missing: readonly Member[]): void {
+  const absent = missing.filter(({ role }) => role === 'data');
+  if (absent.length <= membership.m) return;
+  throw new OperatingError(
+    'EIO',
+    `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${plural(absent.length, 'of its disks was', 'of its disks were')} not given`,
+    {
+      hint: `At most ${membership.m} may be missing. Also give the disks that were last seen at ${absent.map(({ directory }) => directory).join(', ')}.`,
+    },
+  );
+}

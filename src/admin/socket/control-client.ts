@@ -1,0 +1,164 @@
+/** The command's end of the control socket. */
+import { lstat, readFile } from 'node:fs/promises';
+import { createConnection, type Socket } from 'node:net';
+import { dirname } from 'node:path';
+import * as v from 'valibot';
+import { limitWait, systemClock } from '../../base/async/clock.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { ruleOf } from '../control-rules.js';
+import { ownCaller, type Caller } from '../../monitoring/audit/caller.js';
+import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } from '../control-protocol.js';
+import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../config/folders.js';
+import { LineReader } from './line-reader.js';
+
+/** A responsive daemon answers `stop-progress` at once, however busy it is. */
+const SIGN_OF_LIFE_MS = 5000;
+
+export class ControlClient {
+  /** The path that the user typed, for the audit log. It must be set before the first request that changes something. */
+  path: string | undefined;
+  /** The command for which a node relays requests. By default this process introduces itself. */
+  caller: Caller | undefined;
+  #introduced = false;
+  readonly #socket: Socket;
+  readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
+  readonly #closed: Promise<void>;
+
+  private constructor(socket: Socket) {
+    this.#socket = socket;
+    const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
+    socket.setEncoding('utf8');
+    socket.on('data', (text) => {
+      try {
+        for (const line of reader.add(String(text))) this.#answered(line);
+      } catch (error) {
+        this.#fail(asOperatingError(error));
+      }
+    });
+    socket.on('error', (error) => {
+      this.#fail(asOperatingError(error));
+    });
+    this.#closed = new Promise((resolve) => {
+      socket.on('close', () => {
+        this.#fail(
+          new OperatingError('ECONNRESET', 'the daemon exited without answering', {
+            hint: 'See its log, in the state directory, for the cause. The next mount recovers the pool.',
+          }),
+        );
+        resolve();
+      });
+    });
+  }
+
+  /**
+   * Connects to a control socket. Resolves with undefined if no daemon listens on it.
+   * @throws OperatingError EACCES if the socket's directory belongs to another user, whose process could be listening
+   */
+  static async connect(path: string): Promise<ControlClient | undefined> {
+    const folder = dirname(path);
+    const owner = (await lstat(folder).catch(ignoreFailure))?.uid ?? ownUid();
+    if (owner !== ownUid())
+      throw new OperatingError('EACCES', `this directory belongs to user ${owner}`, {
+        path: folder,
+        hint: "If the pool is that user's, run the command as that user. Otherwise remove the directory, or set OSTRAKA_RUN_DIR to one of your own.",
+      });
+    return new Promise((resolve, reject) => {
+      const socket = createConnection(path);
+      socket.once('connect', () => {
+        socket.removeAllListeners('error');
+        resolve(new ControlClient(socket));
+      });
+      socket.once('error', (error: NodeJS.ErrnoException) => {
+        if (error.code === 'ENOENT' || error.code === 'ECONNREFUSED') resolve(undefined);
+        else reject(asOperatingError(error, { path }));
+      });
+    });
+  }
+
+  /** Uses a stream that leads to the control socket of a partition's leader. */
+  static over(socket: Socket): ControlClient {
+    const client = new ControlClient(socket);
+    socket.on('end', () => socket.destroy()).resume();
+    return client;
+  }
+
+  get isOpen(): boolean {
+    return this.#socket.writable;
+  }
+
+  #answered(line: string): void {
+    const waiting = this.#waiting.shift();
+    if (waiting === undefined) return;
+    const answer = v.safeParse(answerSchema, JSON.parse(line));
+    if (!answer.success) waiting.reject(new OperatingError('EPROTO', 'the daemon sent an invalid answer'));
+    else if ('error' in answer.output) waiting.reject(errorFrom(answer.output.error));
+    else waiting.resolve(answer.output.ok);
+  }
+
+  #fail(error: OperatingError): void {
+    for (const waiting of this.#waiting.splice(0)) waiting.reject(error);
+    this.#socket.destroy();
+  }
+
+  /**
+   * Sends a request and resolves with its answer.
+   * @throws OperatingError the daemon's error, or ECONNRESET if the daemon exits
+   */
+  request(request: ControlRequest): Promise<unknown> {
+    if (!this.#introduced && ruleOf(request) !== undefined) {
+      this.#introduced = true;
+      this.#send({ verb: 'caller', ...(this.caller ?? { ...ownCaller(), path: this.path }) }).catch(ignoreFailure);
+    }
+    return this.#send(request);
+  }
+
+  #send(message: object): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (!this.#socket.writable) {
+        reject(new OperatingError('ECONNRESET', 'the daemon has closed the connection'));
+        return;
+      }
+      this.#waiting.push({ resolve, reject });
+      this.#socket.write(JSON.stringify(message) + '\n');
+    });
+  }
+
+  /** Resolves when the daemon has closed the connection. */
+  ended(): Promise<void> {
+    return this.#closed;
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+}
+
+/**
+ * Connects to the daemon of a pool and checks that it responds. Resolves with undefined if none runs. Later requests have no timeout.
+ * @throws OperatingError ETIMEDOUT if the daemon does not respond; no request was sent that it could still carry out later
+ */
+export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise<ControlClient | undefined> {
+  const paths = await daemonPaths(folders, pool);
+  const client = await ControlClient.connect(paths.socket);
+  if (client === undefined || (await lives(client))) return client;
+  client.close();
+  const pid = (await readFile(paths.pid, 'utf8').catch(orElse('?'))).trim();
+  throw new OperatingError('ETIMEDOUT', `the daemon of pool "${pool.name}", process ${pid}, does not answer`, {
+    hint: `Try again in a moment. If this persists, run "kill -9 ${pid}". A new daemon then takes over, and no committed data is lost.`,
+  });
+}
+
+function lives(client: ControlClient): Promise<boolean> {
+  return new Promise((resolve) => {
+    const cancel = limitWait(systemClock, SIGN_OF_LIFE_MS, () => {
+      resolve(false);
+    });
+    const answered = (outcome: unknown): void => {
+      crashOnBug(outcome);
+      cancel();
+      resolve(true);
+    };
+    // An error counts as a response. If the daemon has exited, the next request finds that out.
+    client.request({ verb: 'stop-progress' }).then(answered, answered);
+  });
+}

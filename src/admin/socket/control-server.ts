@@ -1,0 +1,208 @@
+/**
+ * The daemon's end of the control socket. Only the daemon's own user can connect (mode 0600 in a directory of mode 0700). Each request is
+ * validated and answered. The socket is opened after the pool's disks are locked, so an existing socket file is a dead process's and may be
+ * replaced (I9).
+ */
+import { Buffer } from 'node:buffer';
+import { chmod, lstat, rm } from 'node:fs/promises';
+import { createServer, type Server, type Socket } from 'node:net';
+import { dirname } from 'node:path';
+import * as v from 'valibot';
+import { systemClock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { callerSchema, type Caller } from '../../monitoring/audit/caller.js';
+import {
+  CONTROL_CONNECTIONS_MAX,
+  CONTROL_LINE_BYTES_MAX,
+  errorMessage,
+  requestSchema,
+  type ControlAnswer,
+  type ControlRequest,
+} from '../control-protocol.js';
+import { ensureFolder } from '../../config/folders.js';
+import { LineReader } from './line-reader.js';
+
+/** How long a closing server waits for the requests in progress. */
+const LAST_ANSWERS_MS = 1000;
+/** sun_path's length on Linux, without the final zero. */
+const SOCKET_PATH_BYTES_MAX = 107;
+
+/**
+ * Carries out a request, and resolves with the answer. `connection` is aborted when the request's connection has closed. `caller` is
+ * undefined unless the command has introduced itself.
+ */
+export type ControlHandler = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined) => Promise<unknown>;
+
+interface Peer {
+  readonly closed: AbortSignal;
+  caller?: Caller;
+}
+
+export class ControlServer {
+  readonly #path: string;
+  #server: Server;
+  #listening = true;
+  readonly #connections = new Set<Socket>();
+  /** The requests in progress. */
+  readonly #answering = new Set<Promise<void>>();
+  readonly #handler: ControlHandler;
+  #onIdle: (() => void)[] = [];
+
+  private constructor(path: string, handler: ControlHandler) {
+    this.#path = path;
+    this.#handler = handler;
+    this.#server = this.#newServer();
+  }
+
+  #newServer(): Server {
+    const server = createServer((socket) => {
+      this.#serve(socket);
+    });
+    // A failed accept(2), as when descriptors run out, costs that connection only.
+    server.on('error', ignoreFailure);
+    server.maxConnections = CONTROL_CONNECTIONS_MAX;
+    return server;
+  }
+
+  /** @throws OperatingError ENAMETOOLONG, or the error that kept the socket from being created */
+  static async open(path: string, handler: ControlHandler): Promise<ControlServer> {
+    if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
+      throw new OperatingError('ENAMETOOLONG', `the path of the control socket is longer than ${SOCKET_PATH_BYTES_MAX} bytes`, {
+        path,
+        hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
+      });
+    const control = new ControlServer(path, handler);
+    await control.#listen();
+    return control;
+  }
+
+  async #listen(): Promise<void> {
+    const path = this.#path;
+    try {
+      await rm(path, { force: true });
+      await new Promise<void>((resolve, reject) => {
+        this.#server.once('error', reject);
+        this.#server.listen(path, resolve);
+      });
+      await chmod(path, 0o600);
+    } catch (error) {
+      throw asOperatingError(error, { path });
+    }
+  }
+
+  /**
+   * Listens again if the socket file or its directory was deleted, and returns whether it did. Open connections are kept.
+   * @throws OperatingError as `open` does
+   */
+  async restore(): Promise<boolean> {
+    const there = (await lstat(this.#path).catch(ignoreFailure)) !== undefined;
+    if (there || !this.#listening) return false;
+    await ensureFolder(dirname(this.#path), true);
+    // Close the old server first, because closing unlinks the path.
+    this.#server.close();
+    this.#server = this.#newServer();
+    await this.#listen();
+    if (!this.#listening) this.#server.close();
+    return this.#listening;
+  }
+
+  #serve(socket: Socket): void {
+    this.#connections.add(socket);
+    const closed = new AbortController();
+    const peer: Peer = { closed: closed.signal };
+    socket.on('close', () => {
+      closed.abort();
+      this.#connections.delete(socket);
+      if (this.#connections.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
+    });
+    // The client has disconnected, so there is nothing to report.
+    socket.on('error', () => socket.destroy());
+    socket.setEncoding('utf8');
+    const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
+    const inOrder = new Mutex();
+    socket.on('data', (text) => {
+      let lines: string[];
+      try {
+        lines = reader.add(String(text));
+      } catch (thrown) {
+        crashOnBug(thrown);
+        socket.destroy();
+        return;
+      }
+      // One request at a time; what arrives meanwhile waits in the kernel's buffer.
+      for (const line of lines) {
+        socket.pause();
+        const answered = inOrder.enqueue(async () => {
+          const answer = await this.#answer(line, peer);
+          if (socket.writable) socket.write(JSON.stringify(answer) + '\n');
+          socket.resume();
+        });
+        const answering = answered.finally(() => this.#answering.delete(answering));
+        this.#answering.add(answering);
+      }
+    });
+  }
+
+  async #answer(line: string, peer: Peer): Promise<ControlAnswer> {
+    try {
+      const message: unknown = JSON.parse(line, refuseNul);
+      const caller = v.safeParse(callerSchema, message);
+      if (caller.success) {
+        peer.caller = caller.output;
+        return { ok: null };
+      }
+      const request = v.safeParse(requestSchema, message);
+      if (!request.success)
+        throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
+          hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
+        });
+      return { ok: (await this.#handler(request.output, peer.closed, peer.caller)) ?? null };
+    } catch (error) {
+      return { error: errorMessage(asOperatingError(error)) };
+    }
+  }
+
+  /** The number of open connections. */
+  get connections(): number {
+    return this.#connections.size;
+  }
+
+  /** Resolves when no connection is open. */
+  idle(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.#connections.size === 0) resolve();
+      else this.#onIdle.push(resolve);
+    });
+  }
+
+  /** Stops accepting connections and removes the socket file. Open connections are kept. */
+  stopListening(): void {
+    this.#listening = false;
+    this.#server.close();
+  }
+
+  /** Closes all connections, after a short wait for the pending answers. */
+  async close(): Promise<void> {
+    this.stopListening();
+    await Promise.race([Promise.all(this.#answering), systemClock.sleep(LAST_ANSWERS_MS)]);
+    await Promise.all(
+      [...this.#connections].map(
+        (socket) =>
+          new Promise<void>((resolve) => {
+            socket.once('close', () => {
+              resolve();
+            });
+            socket.end();
+            socket.resume();
+          }),
+      ),
+    );
+  }
+}
+
+/** Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error. No request needs that byte. */
+function refuseNul(_key: string, value: unknown): unknown {
+  if (typeof value === 'string' && value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
+  return value;
+}

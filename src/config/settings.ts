@@ -1,0 +1,243 @@
+/** The settings of a pool: their names, units, bounds and defaults. pool/pool-settings.ts stores the values. */
+import * as v from 'valibot';
+import { OperatingError } from '../base/errors.js';
+import { DAY_MS, MiB, GiB } from '../base/limits.js';
+import { integer } from '../base/data/schemas.js';
+import { COMPRESSION_LEVEL_MAX, formatCompression, parseCompression } from '../base/values/compression.js';
+import { parseDuration } from '../base/values/duration.js';
+import { parseCount, plainText } from '../base/values/number.js';
+import { formatExactBytes, parseSize } from '../base/values/size.js';
+import * as storeLimits from '../disk/s3/limits.js';
+import type { NamespaceSettings } from '../namespace/api/settings.js';
+import { AUDIT_BYTES_DEFAULT, AUDIT_BYTES_MAX, AUDIT_BYTES_MIN, READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from './limits.js';
+
+const COMMIT_INTERVAL_MS_MIN = 50;
+const COMMIT_INTERVAL_MS_MAX = 60_000;
+const CACHE_BYTES_MIN = 1 * MiB;
+const WRITE_BACK_BYTES_MIN = 16 * MiB;
+const MEMORY_BYTES_MAX = 16 * GiB;
+const HOUR_MS = 3_600_000;
+const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
+const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
+const BACKUP_KEEP_MAX = 1000;
+const UPLOAD_EXPIRY_DAYS_MAX = 3650;
+
+/** The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not dropped. */
+export const settingsSchema = v.strictObject({
+  durability: v.optional(v.picklist(['interval', 'close'])),
+  commitIntervalMs: v.optional(integer(COMMIT_INTERVAL_MS_MIN, COMMIT_INTERVAL_MS_MAX)),
+  readCacheBytes: v.optional(integer(CACHE_BYTES_MIN, MEMORY_BYTES_MAX)),
+  uploadMemoryBytes: v.optional(integer(WRITE_BACK_BYTES_MIN, MEMORY_BYTES_MAX)),
+  snapshotIntervalMs: v.optional(integer(BACKUP_INTERVAL_MS_MIN, BACKUP_INTERVAL_MS_MAX)),
+  snapshotKeep: v.optional(integer(1, BACKUP_KEEP_MAX)),
+  /** 0 means that requests are not recorded. */
+  auditBytes: v.optional(v.union([v.literal(0), integer(AUDIT_BYTES_MIN, AUDIT_BYTES_MAX)])),
+  storeTimeoutMs: v.optional(integer(storeLimits.TIMEOUT_MS_MIN, storeLimits.TIMEOUT_MS_MAX)),
+  /** The zstd level, or 0 for no compression. */
+  compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
+  /** 0 means that multipart uploads expire only by lifecycle rules. */
+  uploadExpiryDays: v.optional(integer(0, UPLOAD_EXPIRY_DAYS_MAX)),
+});
+
+export type StoredSettings = v.InferOutput<typeof settingsSchema>;
+
+/** All settings, with defaults filled in. */
+export type Settings = { readonly [Key in keyof StoredSettings]-?: NonNullable<StoredSettings[Key]> };
+
+export const defaultSettings: Settings = {
+  durability: 'interval',
+  commitIntervalMs: 1000,
+  readCacheBytes: READ_CACHE_BYTES_MAX,
+  uploadMemoryBytes: WRITE_BACK_BYTES_MAX,
+  snapshotIntervalMs: 24 * HOUR_MS,
+  snapshotKeep: 7,
+  auditBytes: AUDIT_BYTES_DEFAULT,
+  storeTimeoutMs: storeLimits.TIMEOUT_MS,
+  compressionLevel: 0,
+  uploadExpiryDays: 0,
+};
+
+/** What a new pool starts with. These are no defaults, because an upgrade must not begin to delete anything in an existing pool. */
+export const newPoolSettings: StoredSettings = { uploadExpiryDays: 7 };
+
+export function effectiveSettings(stored: StoredSettings): Settings {
+  return { ...defaultSettings, ...stored };
+}
+
+/**
+ * The settings in force, as the namespace reads them. This is a class because V8 stores an object literal with getters as a dictionary,
+ * which makes every access a hash lookup.
+ */
+export class LiveSettings implements NamespaceSettings {
+  readonly writeBackBytesMax: number;
+  readonly #inForce: () => Settings;
+
+  constructor(inForce: () => Settings) {
+    this.#inForce = inForce;
+    this.writeBackBytesMax = inForce().uploadMemoryBytes;
+  }
+
+  get commitIntervalMs(): number {
+    return this.#inForce().commitIntervalMs;
+  }
+
+  get durability(): 'interval' | 'close' {
+    return this.#inForce().durability;
+  }
+
+  get readCacheBytesMax(): number {
+    return this.#inForce().readCacheBytes;
+  }
+}
+
+/** One setting as the operator sees it. */
+export interface SettingKey {
+  readonly key: string;
+  readonly field: keyof Settings;
+  readonly summary: string;
+  readonly values: string;
+  /** Takes effect on a mounted pool at once. */
+  readonly live: boolean;
+  parse(text: string): StoredSettings;
+  format(settings: Settings): string;
+}
+
+function durationMs(text: string): number | undefined {
+  const ms = parseDuration(text);
+  return ms === undefined ? undefined : Math.round(ms);
+}
+
+function refuse(key: SettingKey, text: string): never {
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${key.key}`, { hint: `Give ${key.values}.` });
+}
+
+function checked(key: SettingKey, text: string, value: unknown): StoredSettings {
+  const parsed = v.safeParse(settingsSchema, { [key.field]: value });
+  return parsed.success && value !== undefined ? parsed.output : refuse(key, text);
+}
+
+export const settingKeys: readonly SettingKey[] = [
+  {
+    key: 'durability',
+    field: 'durability',
+    summary: 'whether close and rename wait for the disks (close), or only until a daemon crash loses nothing (interval)',
+    values: 'interval or close',
+    live: true,
+    parse(text) {
+      return checked(this, text, plainText(text).toLowerCase());
+    },
+    format: (settings) => settings.durability,
+  },
+  {
+    key: 'commit-interval',
+    field: 'commitIntervalMs',
+    summary: 'how long a change may wait before it is synced to the disks',
+    values: 'a time from 50ms to 60s, such as 500ms or 2s',
+    live: true,
+    parse(text) {
+      return checked(this, text, durationMs(text));
+    },
+    format: ({ commitIntervalMs }) => (commitIntervalMs % 1000 === 0 ? `${commitIntervalMs / 1000}s` : `${commitIntervalMs}ms`),
+  },
+  {
+    key: 'read-cache',
+    field: 'readCacheBytes',
+    summary: 'memory for cached and read-ahead file data',
+    values: 'a size from 1MiB to 16GiB',
+    live: true,
+    parse(text) {
+      return checked(this, text, parseSize(text));
+    },
+    format: (settings) => formatExactBytes(settings.readCacheBytes),
+  },
+  {
+    key: 'upload-memory',
+    field: 'uploadMemoryBytes',
+    summary: 'memory for written data that is not yet on the disks',
+    values: 'a size from 16MiB to 16GiB',
+    live: false,
+    parse(text) {
+      return checked(this, text, parseSize(text));
+    },
+    format: (settings) => formatExactBytes(settings.uploadMemoryBytes),
+  },
+  {
+    key: 'snapshot-interval',
+    field: 'snapshotIntervalMs',
+    summary: 'how often an index backup is written to the disks',
+    values: 'a time from 10min to 365d, such as 30m, 6h or 1w',
+    live: true,
+    parse(text) {
+      return checked(this, text, durationMs(text));
+    },
+    format: ({ snapshotIntervalMs }) =>
+      snapshotIntervalMs % HOUR_MS === 0 ? `${snapshotIntervalMs / HOUR_MS}h` : `${snapshotIntervalMs}ms`,
+  },
+  {
+    key: 'snapshot-keep',
+    field: 'snapshotKeep',
+    summary: 'how many index backups each disk keeps',
+    values: 'a number from 1 to 1000',
+    live: true,
+    parse(text) {
+      return checked(this, text, parseCount(text));
+    },
+    format: (settings) => String(settings.snapshotKeep),
+  },
+  {
+    key: 'audit-size',
+    field: 'auditBytes',
+    summary: 'space on the system disk for the audit log of S3 requests',
+    values: 'a size from 8MiB to 1TiB, or off',
+    live: true,
+    parse(text) {
+      return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : parseSize(text));
+    },
+    format: ({ auditBytes }) => (auditBytes === 0 ? 'off' : formatExactBytes(auditBytes)),
+  },
+  {
+    key: 'compression',
+    field: 'compressionLevel',
+    summary: 'how file data is compressed when it is written',
+    values: `off, zstd, or zstd:LEVEL with a level from 1 to ${COMPRESSION_LEVEL_MAX}`,
+    live: true,
+    parse: (text) => ({ compressionLevel: parseCompression(text) }),
+    format: ({ compressionLevel }) => formatCompression(compressionLevel),
+  },
+  {
+    key: 'upload-expiry',
+    field: 'uploadExpiryDays',
+    summary: 'how long an unfinished multipart upload is kept after its last part (a new pool has 7d)',
+    values: `whole days from 1d to ${UPLOAD_EXPIRY_DAYS_MAX}d, such as 3d or 2w, or off`,
+    live: true,
+    parse(text) {
+      const ms = durationMs(text) ?? 0;
+      return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : ms > 0 ? ms / DAY_MS : undefined);
+    },
+    format: ({ uploadExpiryDays }) => (uploadExpiryDays === 0 ? 'off' : `${uploadExpiryDays}d`),
+  },
+  {
+    key: 'store-timeout',
+    field: 'storeTimeoutMs',
+    summary: 'how long a request to an S3 store may make no progress before it is repeated',
+    values: 'a time from 1s to 10min, such as 30s',
+    live: true,
+    parse(text) {
+      return checked(this, text, durationMs(text));
+    },
+    format: ({ storeTimeoutMs }) => (storeTimeoutMs % 1000 === 0 ? `${storeTimeoutMs / 1000}s` : `${storeTimeoutMs}ms`),
+  },
+];
+
+/**
+ * Returns the setting with this name.
+ * @throws OperatingError EINVAL with a list of the valid names
+ */
+export function settingKey(name: string): SettingKey {
+  const found = settingKeys.find((key) => key.key === name);
+  if (found === undefined)
+    throw new OperatingError('EINVAL', `there is no setting "${name}"`, {
+      hint: `Settings are ${settingKeys.map((key) => key.key).join(', ')}.`,
+    });
+  return found;
+}

@@ -1,0 +1,122 @@
+/** Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only if it is enabled. */
+import { systemClock, systemRandom } from '../base/async/clock.js';
+import { isErrno, OperatingError } from '../base/errors.js';
+import type { Log } from '../base/log.js';
+import type { Actor } from '../frontend/console/api/route.js';
+import type { ConsoleBackend, ConsoleServer } from '../frontend/console/api/server.js';
+import type { AuditLog } from '../monitoring/audit/audit-log.js';
+import type { ConsoleSettings } from '../config/console-settings.js';
+import { ownUid, type Folders } from '../config/folders.js';
+import { readDefinition, storeConsoleSettings, type PoolDefinition } from '../config/pool-definition.js';
+import { DEFAULT_REGION } from '../config/s3-settings.js';
+import type { Caller } from '../monitoring/audit/caller.js';
+import { consoleReport, type ConsoleReport, type LoginReport } from '../monitoring/api/console-protocol.js';
+import type { ControlRequest } from '../admin/control-protocol.js';
+import type { S3Report } from '../monitoring/api/server-report.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
+import type { PartitionFront } from '../node/partition/front.js';
+import type { Pool } from '../pool/pool.js';
+import { ServerRunner } from '../process/server-runner.js';
+import { handleAccessRequest } from '../admin/access/operations.js';
+import { hostNamesOf, loginUrl, runningConsole } from '../node/console-addresses.js';
+import { Readiness } from './readiness.js';
+import { parseOperatorRequest } from '../admin/verbs.js';
+
+export interface ConsoleServiceOptions {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  readonly pool: Pool;
+  readonly encrypted: boolean;
+  readonly log: Log;
+  readonly audit: AuditLog;
+  readonly s3: { readonly report: S3Report | null };
+  readonly status: () => Promise<StatusReport>;
+  /** Runs and records a request, as if it had come over the control socket. */
+  readonly control: (request: ControlRequest, connection: AbortSignal, caller: Caller) => Promise<unknown>;
+  readonly metrics: ConsoleBackend['metrics'];
+  readonly front?: PartitionFront | undefined;
+}
+
+/** The daemon of a cluster's partition 0 always serves the console, on a Unix socket. The nodes listen for it if they are told to. */
+const BEHIND_NODES: ConsoleSettings = { host: '127.0.0.1', port: 0 };
+
+const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid() });
+
+export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer> {
+  readonly #options: ConsoleServiceOptions;
+  readonly #readiness: Readiness;
+
+  constructor(options: ConsoleServiceOptions) {
+    const { folders, definition, log } = options;
+    const ofCluster = definition.cluster && { console: definition.cluster.partition === 0 ? BEHIND_NODES : undefined };
+    super({
+      name: 'the console',
+      verb: 'console',
+      log,
+      settings: (ofCluster ?? definition).console,
+      read: async () => (ofCluster ?? (await readDefinition(folders, definition.name))).console,
+      store: (settings) => storeConsoleSettings(folders, definition.name, settings),
+      listen: (settings) => this.#listen(settings),
+      fixedPart: (settings) => ({ ...settings, metricsTokenSha256: undefined }),
+    });
+    this.#options = options;
+    this.#readiness = new Readiness(options.status, systemClock);
+  }
+
+  get report(): ConsoleReport | null {
+    return consoleReport(this.settings, this.server?.url, this.failure?.message);
+  }
+
+  /** @throws OperatingError ENOTCONN */
+  login({ uid, user, sudoUser }: Caller): LoginReport {
+    const { settings, server } = runningConsole(this, this.#options.definition.name);
+    const { secret, expiresSeconds } = server.createLink({ uid, user, sudoUser });
+    return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };
+  }
+
+  async #listen(settings: ConsoleSettings): Promise<ConsoleServer> {
+    const { definition, pool, encrypted, log, audit, front } = this.#options;
+    const { startConsole } = await import('../frontend/console/server.js');
+    return startConsole({
+      ...settings,
+      domains: hostNamesOf(settings),
+      partition: front?.serving('console', 'http://console'),
+      others: front?.others,
+      pool: definition.name,
+      namespace: pool.namespace,
+      encrypted,
+      clock: systemClock,
+      random: systemRandom,
+      log,
+      audit,
+      backend: this.#backend(),
+    });
+  }
+
+  #backend(): ConsoleBackend {
+    const { pool, s3, audit, metrics, front } = this.#options;
+    const control: ConsoleServiceOptions['control'] =
+      front === undefined ? this.#options.control : (...parts) => front.node.request(...parts);
+    const region = (): string => s3.report?.region ?? DEFAULT_REGION;
+    return {
+      control: async (message, connection, actor) => control(parseOperatorRequest(message), connection, callerOf(actor)),
+      share: (accessKey, wanted) => {
+        const request = { verb: 'share', ...wanted, accessKey } as const;
+        const local = (): Promise<unknown> => handleAccessRequest(pool, s3.report, request);
+        return (front?.control(request, local) ?? local()).catch(concealExistence);
+      },
+      forward: front && ((request, keyId, target) => front.forward(request, keyId, target, region())),
+      record: (actor, { operation, details, failure }) => audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
+      metrics,
+      isServing: () => this.#readiness.isServing(),
+      metricsTokenSha256: () => this.settings?.metricsTokenSha256,
+      s3Settings: () => ({ region: region(), blockPublicAccess: s3.report?.block_public_access }),
+    };
+  }
+}
+
+/** A user must not learn which objects exist in a bucket that the user may not read. */
+function concealExistence(thrown: unknown): never {
+  if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'EACCES')) throw thrown;
+  throw new OperatingError('EACCES', 'the object does not exist, or you may not read it');
+}

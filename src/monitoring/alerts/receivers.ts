@@ -1,0 +1,145 @@
+/**
+ * The receivers of a pool's alerts. They are in a file beside the pool's definition, which only its owner can read, because a webhook's URL is
+ * a secret. The command changes the file, and the daemon reads it before it delivers. No message may quote its content.
+ */
+import { readFile } from 'node:fs/promises';
+import { isAbsolute, join } from 'node:path';
+import * as v from 'valibot';
+import { integer } from '../../base/data/schemas.js';
+import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
+import { printable } from '../../base/printable.js';
+import { replacePrivateFile, type Folders } from '../../config/folders.js';
+import { withConfigLock } from '../../config/pool-definition.js';
+import { SEVERITIES } from '../api/event-report.js';
+import { RECEIVERS_MAX, TARGET_CHARACTERS_MAX } from './limits.js';
+
+export const WEBHOOK_FORMATS = ['json', 'ntfy', 'slack'] as const;
+
+const receiverSchema = v.object({
+  id: integer(1),
+  type: v.picklist(['mail', 'webhook', 'command']),
+  /** The address, URL or path. */
+  target: v.string(),
+  format: v.optional(v.picklist(WEBHOOK_FORMATS)),
+  /** The lowest severity that it gets. */
+  level: v.picklist(SEVERITIES),
+  /** It gets the events from this time on, in seconds since 1970. */
+  addedAt: integer(0),
+});
+
+export type Receiver = v.InferOutput<typeof receiverSchema>;
+
+const fileSchema = v.object({
+  version: v.literal(1),
+  /** An id is never used again. */
+  lastId: integer(0),
+  receivers: v.pipe(
+    v.array(receiverSchema),
+    v.maxLength(RECEIVERS_MAX),
+    v.everyItem((receiver) => faultOf(receiver) === undefined),
+  ),
+});
+
+type ReceiverFile = v.InferOutput<typeof fileSchema>;
+
+/** One mailbox. It cannot be taken for an option, a file or a pipe, and cannot end a header. */
+const ADDRESS = /^\w[\w.+='-]{0,63}(@[a-z\d][a-z\d.-]{0,252})?$/i;
+
+function isWebUrl(text: string): boolean {
+  if (!/^https?:\/\/\S+$/i.test(text) || !URL.canParse(text)) return false;
+  // Node decodes the user and password, and throws if they are not UTF-8.
+  const { username, password } = new URL(text);
+  const credentials = new URLSearchParams(`x=${username}:${password}`.replaceAll('&', '%26')).get('x') ?? '';
+  return !/%(?![\da-f]{2})/i.test(`${username}:${password}`) && !credentials.includes('\uFFFD');
+}
+
+function faultOf({ type, target }: Pick<Receiver, 'type' | 'target'>): string | undefined {
+  if (target.length > TARGET_CHARACTERS_MAX) return `the receiver is longer than ${TARGET_CHARACTERS_MAX} characters`;
+  if (printable(target) !== target) return 'the receiver contains a control character';
+  if (type === 'mail' && !ADDRESS.test(target)) return 'this is not one mail address, such as root or ops@example.org';
+  if (type === 'webhook' && !isWebUrl(target)) return 'the webhook is not a valid URL that begins with http:// or https://';
+  return type === 'command' && !isAbsolute(target) ? 'the path of the command is not absolute' : undefined;
+}
+
+/** Returns the receiver's address, path or the part of its URL that is no secret. */
+export function shownTarget({ type, target }: Pick<Receiver, 'type' | 'target'>): string {
+  return type === 'webhook' ? `${new URL(target).origin}/…` : target;
+}
+
+/** Chooses the format that the host is known to expect. */
+export function formatFor(url: string): (typeof WEBHOOK_FORMATS)[number] {
+  const { hostname } = new URL(url);
+  return hostname === 'hooks.slack.com' ? 'slack' : hostname.startsWith('ntfy.') ? 'ntfy' : 'json';
+}
+
+/** @throws OperatingError EINVAL */
+export function checkTarget(receiver: Pick<Receiver, 'type' | 'target'>): void {
+  const fault = faultOf(receiver);
+  if (fault !== undefined) throw new OperatingError('EINVAL', fault);
+}
+
+export function receiversPath({ config }: Folders, pool: string): string {
+  return join(config, `${pool}.alerts`);
+}
+
+async function readReceiverFile(folders: Folders, pool: string): Promise<ReceiverFile> {
+  const path = receiversPath(folders, pool);
+  const json = await readFile(path, 'utf8').catch((thrown: unknown) => {
+    const error = asOperatingError(thrown, { path });
+    if (error.code !== 'ENOENT') throw error;
+  });
+  if (json === undefined) return { version: 1, lastId: 0, receivers: [] };
+  try {
+    return v.parse(fileSchema, JSON.parse(json));
+  } catch (error) {
+    crashOnBug(error);
+    throw new OperatingError('EINVAL', 'the list of alert receivers is damaged', { path, hint: 'Remove it, and add the receivers again.' });
+  }
+}
+
+/** @throws OperatingError if the file exists and cannot be read */
+export async function readReceivers(folders: Folders, pool: string): Promise<Receiver[]> {
+  return (await readReceiverFile(folders, pool)).receivers;
+}
+
+function change(folders: Folders, pool: string, edit: (file: ReceiverFile) => Receiver): Promise<Receiver> {
+  return withConfigLock(folders, async () => {
+    const file = await readReceiverFile(folders, pool);
+    const receiver = edit(file);
+    const path = receiversPath(folders, pool);
+    await replacePrivateFile(path, `${JSON.stringify(file, undefined, 2)}\n`).catch((error: unknown) => {
+      throw asOperatingError(error, { path });
+    });
+    return receiver;
+  });
+}
+
+/** @throws OperatingError EINVAL; EEXIST if the pool has this receiver already */
+export function addReceiver(folders: Folders, pool: string, wanted: Omit<Receiver, 'id'>): Promise<Receiver> {
+  checkTarget(wanted);
+  return change(folders, pool, (file) => {
+    const same = file.receivers.find(({ type, target }) => type === wanted.type && target === wanted.target);
+    if (same !== undefined)
+      throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, { hint: 'To change it, remove it first.' });
+    if (file.receivers.length >= RECEIVERS_MAX) throw new OperatingError('EINVAL', `a pool can have at most ${RECEIVERS_MAX} receivers`);
+    const receiver = { id: ++file.lastId, ...wanted };
+    file.receivers.push(receiver);
+    return receiver;
+  });
+}
+
+/** @throws OperatingError ENOENT */
+export function findReceiver(receivers: readonly Receiver[], id: number): Receiver {
+  const found = receivers.find((receiver) => receiver.id === id);
+  if (found !== undefined) return found;
+  throw new OperatingError('ENOENT', `there is no receiver ${id}`, { hint: '"ostraka alert list" shows the receivers.' });
+}
+
+/** @throws OperatingError ENOENT */
+export function removeReceiver(folders: Folders, pool: string, id: number): Promise<Receiver> {
+  return change(folders, pool, (file) => {
+    const found = findReceiver(file.receivers, id);
+    file.receivers = file.receivers.filter((receiver) => receiver !== found);
+    return found;
+  });
+}

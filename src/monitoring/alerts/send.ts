@@ -1,0 +1,165 @@
+/** Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/guides/monitoring.md has the formats. */
+import { Buffer } from 'node:buffer';
+import { setMaxListeners } from 'node:events';
+import { hostname } from 'node:os';
+import { limitWait, systemClock } from '../../base/async/clock.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { printable } from '../../base/printable.js';
+import { formatMoment } from '../../base/values/moment.js';
+import type { Folders, PoolIdentity } from '../../config/folders.js';
+import type { AlertTest, EventReport } from '../api/event-report.js';
+import { runHelper, type HelperOptions } from '../../process/helper-program.js';
+import { DELIVERY_TIMEOUT_MS } from './limits.js';
+import { findReceiver, readReceivers, shownTarget, type Receiver } from './receivers.js';
+
+interface Alert extends EventReport {
+  readonly pool: string;
+  readonly pool_id: string;
+  readonly host: string;
+  /** One line of ASCII, which is safe in a header. */
+  readonly title: string;
+}
+
+const NTFY_PRIORITIES = { info: 'default', warning: 'high', critical: 'urgent' } as const;
+/** ntfy shows these tags as emoji. */
+const NTFY_TAGS = { info: 'information_source', warning: 'warning', critical: 'rotating_light' } as const;
+/** Breaks a mail's text at spaces, and within a word only if that is very long. */
+const MAIL_LINE = /\S.{0,71}(?= |$)|\S{1,200}/gu;
+const NOT_FOUND_STATUS = 127;
+
+function alertOf({ name, poolId }: PoolIdentity, event: EventReport): Alert {
+  const host = hostname().replace(/[^\w.-]/g, '') || 'localhost';
+  const subject = event.kind.replaceAll('-', ' ').replace(/^disk /, event.disk === null ? '$&' : `disk ${event.disk} `);
+  return { ...event, pool: name, pool_id: poolId, host, title: `Ostraka pool ${name} on ${host}: ${subject}` };
+}
+
+function mailText(address: string, alert: Alert): string {
+  return [
+    `To: ${address}`,
+    `Subject: ${alert.severity === 'info' ? '' : `[${alert.severity}] `}${alert.title}`,
+    `Date: ${new Date(alert.time * 1000).toUTCString().replace('GMT', '+0000')}`,
+    'Auto-Submitted: auto-generated',
+    'MIME-Version: 1.0',
+    'Content-Type: text/plain; charset=utf-8',
+    'Content-Transfer-Encoding: 8bit',
+    '',
+    ...(alert.message.match(MAIL_LINE) ?? []),
+    '',
+    `Time: ${formatMoment(alert.time * 1000)}`,
+    `For details, run this on ${alert.host}: ostraka status ${alert.pool}`,
+    '',
+  ].join('\n');
+}
+
+function webhookRequest(format: Receiver['format'], alert: Alert): { headers: Record<string, string>; body: string } {
+  const { title, message, severity, resolves } = alert;
+  if (format === 'ntfy') {
+    const marks = { Priority: NTFY_PRIORITIES[severity], Tags: resolves === null ? NTFY_TAGS[severity] : 'white_check_mark' };
+    return { headers: { 'Content-Type': 'text/plain; charset=utf-8', Title: title, ...marks }, body: message };
+  }
+  // Slack takes these three characters for links and mentions.
+  const text = `${title}\n${message}`.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
+  return { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(format === 'slack' ? { text } : { ...alert, text }) };
+}
+
+/** A redirection is not followed, because it would send the message to a host that the operator did not name. */
+async function post({ target, format }: Receiver, alert: Alert, signal: AbortSignal): Promise<void> {
+  const url = new URL(target);
+  const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
+  const { headers, body } = webhookRequest(format, alert);
+  const allHeaders = { ...headers, 'Content-Length': Buffer.byteLength(body), 'User-Agent': 'Ostraka' };
+  const sent = request(url, { method: 'POST', headers: allHeaders, agent: false, signal });
+  const cancel = limitWait(systemClock, DELIVERY_TIMEOUT_MS, () => {
+    sent.destroy(new OperatingError('ETIMEDOUT', `it did not answer within ${DELIVERY_TIMEOUT_MS / 1000} seconds`));
+  });
+  try {
+    const status = await new Promise<number>((resolve, reject) => {
+      // The other end chooses these errors, so none of them is a bug here.
+      sent.on('error', (error: NodeJS.ErrnoException) => {
+        reject(error instanceof OperatingError ? error : new OperatingError('EIO', `the request failed with ${error.code ?? error.name}`));
+      });
+      sent.on('close', () => reject(new OperatingError('ECONNRESET', 'it closed the connection without an answer')));
+      sent.on('response', (response) => resolve(response.statusCode ?? 0));
+      sent.end(body);
+    });
+    // The body of the answer is not shown, because it may repeat the URL.
+    if (status < 200 || status > 299) throw new OperatingError('EIO', `it answered with HTTP status ${status}`);
+  } finally {
+    cancel();
+    sent.destroy();
+  }
+}
+
+async function run(words: readonly string[], options: Omit<HelperOptions, 'timeoutMs'>): Promise<void> {
+  const { status, errors } = await runHelper(words, { ...options, timeoutMs: DELIVERY_TIMEOUT_MS });
+  if (status === 0) return;
+  if (status === NOT_FOUND_STATUS && words[0] === 'sendmail')
+    throw new OperatingError('ENOENT', 'sendmail is not installed. Install a mail server or relay, such as postfix or msmtp-mta');
+  const ending = typeof status === 'string' ? `was killed by ${status}` : `exited with status ${status}`;
+  throw new OperatingError('EIO', `it ${ending}${errors === '' ? '' : `: ${printable(errors)}`}`);
+}
+
+function environmentOf(alert: Alert): Record<string, string> {
+  return {
+    OSTRAKA_POOL: alert.pool,
+    OSTRAKA_HEALTH: alert.health,
+    OSTRAKA_EVENT_ID: String(alert.id),
+    OSTRAKA_EVENT_TIME: String(alert.time),
+    OSTRAKA_EVENT_KIND: alert.kind,
+    OSTRAKA_EVENT_SEVERITY: alert.severity,
+    OSTRAKA_EVENT_TITLE: alert.title,
+    OSTRAKA_EVENT_MESSAGE: alert.message,
+    OSTRAKA_EVENT_DISK: String(alert.disk ?? ''),
+    OSTRAKA_EVENT_RESOLVES: String(alert.resolves?.id ?? ''),
+  };
+}
+
+/** Resolves with the reason for a failure, or with null once the receiver has accepted the event. */
+export async function send(receiver: Receiver, pool: PoolIdentity, event: EventReport, signal: AbortSignal): Promise<string | null> {
+  const { type, target } = receiver;
+  const alert = alertOf(pool, event);
+  try {
+    if (type === 'webhook') await post(receiver, alert, signal);
+    else if (type === 'mail') await run(['sendmail', '-i', '--', target], { input: mailText(target, alert), signal });
+    else await run([target], { input: `${JSON.stringify(alert)}\n`, environment: environmentOf(alert), signal });
+    return null;
+  } catch (error) {
+    return asOperatingError(error).message;
+  }
+}
+
+/**
+ * Sends a test message to one receiver or to all, once. It is not part of the history.
+ * @throws OperatingError ENOENT if there is no such receiver
+ */
+export async function sendTest(
+  folders: Folders,
+  pool: PoolIdentity,
+  id: number | undefined,
+  health: string,
+  signal: AbortSignal,
+): Promise<AlertTest[]> {
+  const all = await readReceivers(folders, pool.name);
+  if (all.length === 0)
+    throw new OperatingError('ENOENT', 'the pool has no alert receivers', { hint: 'Add one with "ostraka alert add".' });
+  const message = `This is a test. The alerts of pool ${pool.name} reach you.`;
+  const event = {
+    id: 0,
+    time: systemClock.now().seconds,
+    kind: 'test',
+    severity: 'info',
+    message,
+    health,
+    disk: null,
+    resolves: null,
+  } as const;
+  // Node would warn of more than ten listeners.
+  setMaxListeners(0, signal);
+  return Promise.all(
+    (id === undefined ? all : [findReceiver(all, id)]).map(async (receiver) => ({
+      id: receiver.id,
+      receiver: shownTarget(receiver),
+      error: await send(receiver, pool, event, signal),
+    })),
+  );
+}

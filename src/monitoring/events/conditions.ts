@@ -1,0 +1,144 @@
+/**
+ * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the pool already. This
+ * file groups its problems so that one cause gives one message, and adds the early warnings: low space, an overdue scrub, and SMART.
+ */
+import { DAY_SECONDS } from '../../base/limits.js';
+import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
+import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
+import { diskName, isAboutDisk } from '../health/verdict.js';
+import { conceal } from '../../process/concealed-log.js';
+import type { EventState, NewEvent } from './event-store.js';
+import { hardwareText } from './hardware.js';
+import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE, SPACE_LOW_SHARE } from './limits.js';
+
+export interface Condition extends NewEvent {
+  /** How long it must last before it is reported. */
+  readonly settleMs: number;
+}
+
+/** By the key of each trouble. `unknown` leaves a trouble as it is, because the status cannot tell at present. */
+export type Conditions = Map<string, Condition | 'unknown'>;
+
+/** A disk passes from one of these to another, so they are forms of one trouble. */
+const UNUSABLE: readonly ProblemCode[] = ['disk-offline', 'disk-failed', 'disk-unresponsive', 'disk-read-only'];
+const SHORTAGES: readonly ProblemCode[] = ['disk-full', 'no-inodes'];
+const PASSING: readonly ProblemCode[] = ['voter', 'service'];
+/** These quote an error, which may name a file. */
+const QUOTING: readonly ProblemCode[] = ['service', 'scrub-damage', 'sync-failed', 'read-only', 's3', 'audit'];
+
+const isUnavailable = ({ state }: DiskReport): boolean => state === 'offline' || state === 'failed';
+
+export function hasOutage({ disks }: StatusReport): boolean {
+  return disks.some((disk) => disk.role === 'data' && isUnavailable(disk));
+}
+
+/** Removes names from an error message of an encrypted pool, as its log does (I13). */
+export function withoutNames({ encrypted }: StatusReport, message: string): string {
+  return encrypted === true ? conceal(message) : message;
+}
+
+function deviceSentence({ hardware }: DiskReport): string[] {
+  return hardware ? [`Its device is ${hardwareText(hardware)}.`] : [];
+}
+
+export function smartWarning(disk: DiskReport): string {
+  return [`${diskName(disk)} is about to fail, according to SMART. Replace it.`, ...deviceSentence(disk)].join(' ');
+}
+
+function addDisk(found: Conditions, { problems }: StatusReport, disk: DiskReport): void {
+  const own = problems.filter((problem) => isAboutDisk(problem, disk));
+  const condition = ({ code, message }: HealthProblem, more: readonly string[] = []): Condition => ({
+    kind: code,
+    // Only the operator declares a disk failed.
+    severity: code === 'disk-failed' ? 'info' : 'warning',
+    message: [message, ...deviceSentence(disk), ...more].join(' '),
+    disk: disk.number,
+    settleMs: isUnavailable(disk) ? 0 : SETTLE_MS,
+  });
+  const unusable = own.find(({ code }) => UNUSABLE.includes(code));
+  const tallies = problems.filter(({ code }) => code === 'disks-missing').map(({ message }) => message);
+  if (unusable !== undefined) found.set(`disk:${disk.id}`, condition(unusable, isUnavailable(disk) ? tallies : []));
+  else if (!disk.present) found.set(`disk:${disk.id}`, 'unknown');
+  for (const code of SHORTAGES) {
+    const shortage = own.find((problem) => problem.code === code);
+    if (shortage !== undefined) found.set(`${code}:${disk.id}`, condition(shortage));
+    else if (unusable !== undefined) found.set(`${code}:${disk.id}`, 'unknown');
+  }
+  const smart = `smart:${disk.id}`;
+  if (disk.hardware?.smart === 'failing')
+    found.set(smart, { kind: 'smart-failing', severity: 'warning', message: smartWarning(disk), disk: disk.number, settleMs: 0 });
+  else if (disk.hardware?.smart !== 'passed') found.set(smart, 'unknown');
+}
+
+function addPool(found: Conditions, status: StatusReport): void {
+  // The message about a disk tells how many are missing, and the tracker follows endangered blobs itself.
+  const problems = status.problems.filter(
+    ({ code, health }) =>
+      ![...UNUSABLE, ...SHORTAGES, 'blobs-endangered'].includes(code) && (code !== 'disks-missing' || health === 'failing'),
+  );
+  for (const code of new Set(problems.map((problem) => problem.code))) {
+    const same = problems.filter((problem) => problem.code === code);
+    found.set(code, {
+      kind: code,
+      severity: same.some(({ health }) => health === 'failing') ? 'critical' : 'warning',
+      message: same.map(({ message }) => (QUOTING.includes(code) ? withoutNames(status, message) : message)).join(' '),
+      settleMs: PASSING.includes(code) ? SLOW_SETTLE_MS : SETTLE_MS,
+    });
+  }
+  // A daemon that was started for one command runs neither S3 nor the schedules.
+  if (status.work !== null) for (const key of ['s3', 'service', 'audit']) found.set(key, 'unknown');
+  // Only the count of shards finds damaged rows, and the first one can take long.
+  if (!found.has('index-damaged') && status.disks.every((disk) => disk.counted_at === null)) found.set('index-damaged', 'unknown');
+}
+
+function spaceText({ free_bytes: free, usable_bytes: usable }: StatusReport): string {
+  return `${formatBytes(free)} of ${formatBytes(usable)} is free`;
+}
+
+function addSpace(found: Conditions, status: StatusReport, state: EventState): void {
+  const share = 'space' in state.troubles ? SPACE_ENOUGH_SHARE : SPACE_LOW_SHARE;
+  const refuses = status.problems.some(({ code }) => code === 'too-few-disks');
+  const unmeasured = status.problems.some(({ code }) => code === 'disk-unresponsive' || code === 'disk-read-only');
+  const message = `Space is running low: ${spaceText(status)}. Delete files, or run "ostraka disk add".`;
+  if (status.usable_bytes > 0 && !refuses && status.free_bytes < share * status.usable_bytes)
+    // The loss of a disk lowers the free space, so the warning waits to see whether it returns.
+    found.set('space', { kind: 'space-low', severity: 'warning', message, settleMs: hasOutage(status) ? SLOW_SETTLE_MS : SETTLE_MS });
+  else if (status.usable_bytes === 0 || refuses || unmeasured || hasOutage(status)) found.set('space', 'unknown');
+}
+
+function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }: EventState, now: number): void {
+  const seconds = now - (scrubbedAt ?? since);
+  if (seconds < SCRUB_OVERDUE_SECONDS) return;
+  const days = plural(Math.floor(seconds / DAY_SECONDS), 'day');
+  const message = `No scrub has finished for ${days}, so damage may go unnoticed. Run "ostraka scrub ${status.pool}".`;
+  found.set('scrub', isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS });
+}
+
+export function isScrubbing({ jobs }: StatusReport): boolean {
+  return jobs.some(({ kind, state }) => kind === 'scrub' && (state === 'running' || state === 'waiting'));
+}
+
+/** @param now seconds since 1970 */
+export function conditionsOf(status: StatusReport, state: EventState, now: number): Conditions {
+  const found: Conditions = new Map();
+  for (const disk of status.disks) addDisk(found, status, disk);
+  addPool(found, status);
+  addSpace(found, status, state);
+  addScrub(found, status, state, now);
+  return found;
+}
+
+/** Words the end of the trouble with this key. */
+export function endingOf(key: string, trouble: EventState['troubles'][string], status: StatusReport): Pick<NewEvent, 'kind' | 'message'> {
+  const [topic, id] = key.split(':');
+  const disk = status.disks.find((each) => each.id === id);
+  const health = `The pool's health is ${status.health}.`;
+  if (id !== undefined && disk === undefined) return { kind: 'disk-removed', message: `Disk ${trouble.disk} has left the pool. ${health}` };
+  if (topic === 'disk' && disk !== undefined)
+    return { kind: 'disk-online', message: [`${diskName(disk)} is back online.`, ...deviceSentence(disk), health].join(' ') };
+  if (topic === 'damage') return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
+  if (topic === 'space') return { kind: 'resolved', message: `There is enough space again: ${spaceText(status)}.` };
+  if (topic === 'scrub') return { kind: 'resolved', message: 'A scrub has finished, so none is overdue any more.' };
+  return { kind: 'resolved', message: `${health} This problem is over: ${trouble.message}` };
+}

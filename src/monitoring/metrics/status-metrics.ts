@@ -1,0 +1,87 @@
+/** The metrics that come from a status report: problems, redundancy, space and the state of each disk. */
+import type { DiskReport, ProblemCode, ShownDiskState, StatusReport } from '../api/status-report.js';
+import { stateSet, type Scrape, type Series } from './scrape.js';
+
+/** Each code has a series at all times, so that a graph shows when a problem began and ended. */
+const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
+  'daemon-dead': 0,
+  destroyed: 0,
+  'etcd-rolled-back': 0,
+  'read-only': 0,
+  'sync-failed': 0,
+  'no-quorum': 0,
+  voter: 0,
+  'too-few-disks': 0,
+  'disks-missing': 0,
+  'disk-offline': 0,
+  'disk-failed': 0,
+  'disk-unresponsive': 0,
+  'disk-read-only': 0,
+  'store-unsuitable': 0,
+  'disk-full': 0,
+  'no-inodes': 0,
+  'pool-full': 0,
+  'state-folder': 0,
+  'blobs-lost': 0,
+  'blobs-endangered': 0,
+  'index-damaged': 0,
+  'scrub-damage': 0,
+  'check-damage': 0,
+  s3: 0,
+  audit: 0,
+  service: 0,
+};
+
+const DISK_STATES: readonly ShownDiskState[] = ['online', 'suspect', 'offline', 'failed', 'draining', 'healing'];
+
+function addRedundancy(scrape: Scrape, status: StatusReport): void {
+  const problems = Object.keys(NO_PROBLEMS).map((code): Series => [{ code }, status.problems.filter((each) => each.code === code).length]);
+  scrape.gauge('problems', 'The number of problems with each code.', problems);
+  scrape.gauge('read_only', 'Whether the pool refuses changes.', status.state === 'read-only');
+  scrape.gauge('disks_may_fail', 'How many more disks can fail without loss of data.', status.disks_may_fail);
+  scrape.gauge('endangered_blobs', 'The blobs that have missing or damaged shards.', status.endangered_blobs);
+  scrape.gauge('voters', 'The disks that hold a copy of the index.', status.voters.length);
+  scrape.gauge('voters_online', 'The voters that are up to date.', status.voters.filter(({ state }) => state === 'online').length);
+  scrape.counter('audit_dropped_lines_total', 'The lines that the audit log could not write.', status.audit?.dropped_lines);
+}
+
+function addSpace(scrape: Scrape, status: StatusReport): void {
+  scrape.gauge('usable_bytes', 'The total space for data, after redundancy.', status.usable_bytes);
+  scrape.gauge('used_bytes', 'The size of the stored data, before redundancy.', status.used_bytes);
+  scrape.gauge('free_bytes', 'The space for more data, after redundancy.', status.free_bytes);
+  scrape.gauge('inodes', 'The number of files, directories and other inodes.', status.objects);
+  scrape.gauge('snapshots', 'The number of snapshots.', status.snapshots?.count);
+  scrape.gauge('snapshot_bytes', 'The data that only snapshots hold.', status.snapshots?.bytes);
+  const perClass = (field: 'stored_bytes' | 'free_bytes' | 'survives_now'): Series[] =>
+    (status.classes ?? []).map((each) => [{ class: each.name }, each[field]]);
+  scrape.gauge('class_stored_bytes', 'The size of the blobs of a storage class, before redundancy.', perClass('stored_bytes'));
+  scrape.gauge('class_free_bytes', 'The space for more data in a storage class.', perClass('free_bytes'));
+  scrape.gauge('class_disks_may_fail', 'How many more disks can fail without loss of data in a storage class.', perClass('survives_now'));
+}
+
+function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
+  const perDisk = (value: (disk: DiskReport) => Series[1]): Series[] => disks.map((each) => [{ disk: each.number }, value(each)]);
+  // The status gives a size of 0 for a disk that could not be measured.
+  const space = (field: 'size_bytes' | 'free_bytes'): Series[] => perDisk((each) => (each.size_bytes > 0 ? each[field] : null));
+  const info = disks.map(({ number, path, role, zone, hardware }): Series => {
+    return [{ disk: number, path, role, zone: zone ?? '', model: hardware?.model ?? '', serial: hardware?.serial ?? '' }, 1];
+  });
+  const states = disks.flatMap(({ number, state }) => stateSet('state', DISK_STATES, state, { disk: number }));
+  const failing = perDisk(({ hardware }) => (typeof hardware?.smart === 'string' ? hardware.smart === 'failing' : null));
+  const [planned, shardBytes] = [perDisk((each) => each.taken_offline === true), perDisk((each) => each.shard_bytes)];
+  const errors = perDisk((each) => each.errors);
+  scrape.gauge('disk_info', 'Describes a disk. The value is always 1.', info);
+  scrape.gauge('disk_state', 'The current state of a disk has the value 1.', states);
+  scrape.gauge('disk_taken_offline', 'Whether the operator took a disk offline.', planned);
+  scrape.gauge('disk_smart_failing', 'Whether a disk fails its SMART self-assessment.', failing);
+  scrape.gauge('disk_size_bytes', 'The size of the file system of a disk.', space('size_bytes'));
+  scrape.gauge('disk_free_bytes', 'The free space of the file system of a disk.', space('free_bytes'));
+  scrape.gauge('disk_shard_bytes', 'The size of the shards on a disk.', shardBytes);
+  scrape.counter('disk_errors_total', 'The I/O errors of a disk.', errors);
+}
+
+export function addStatusMetrics(scrape: Scrape, status: StatusReport): void {
+  addRedundancy(scrape, status);
+  addSpace(scrape, status);
+  addDisks(scrape, status.disks);
+}

@@ -1,0 +1,368 @@
+/** Fills in the status of an open pool. */
+import { DecodeError } from '../../base/data/bytes.js';
+import { systemClock } from '../../base/async/clock.js';
+import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../base/data/ids.js';
+import type { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import { formatCode } from '../../base/values/code.js';
+import type { SetMember } from '../../disk/disk-set.js';
+import { shortageCodes } from '../../disk/disk-watch.js';
+import type { DrainResult } from '../../durability/repair/drain.js';
+import type { HealResult } from '../../durability/repair/heal.js';
+import { keepsUnknown } from '../../durability/space/orphans.js';
+import { diskLevel } from '../../durability/survey/survey.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import { SERVE } from '../../process/launch.js';
+import type { StopProgress } from '../../admin/control-protocol.js';
+import type { CountedContents } from '../../pool/jobs/disk-contents.js';
+import type { FrontEndReport } from '../api/front-end-report.js';
+import { sharedDeviceWarnings, type PlacedDisk } from '../../pool/members/devices.js';
+import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
+import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
+import { deriveHealth, type DiskFacts } from '../health/verdict.js';
+import type { MountOptions } from '../../config/mount-options.js';
+import { compressionReport } from '../api/compression-report.js';
+import type { S3Report } from '../api/server-report.js';
+import type { SnapshotsStatus } from '../../admin/snapshots/reports.js';
+import type { Pool } from '../../pool/pool.js';
+import {
+  jobReport,
+  reasonWithoutPath,
+  shownState,
+  type CountReport,
+  type DiskReport,
+  type StatusReport,
+  type VoterReport,
+} from '../api/status-report.js';
+import { withOutage } from '../../pool/members/planned-outages.js';
+import { reportClasses } from './class-status.js';
+import { indexRisks } from '../../pool/members/index-risks.js';
+
+export interface ReportOptions {
+  readonly pool: Pool;
+  readonly name: string;
+  readonly mountpoint: string | undefined;
+  /** Without a mount: the verb of the command for which the pool is open. */
+  readonly work?: string | undefined;
+  /** `ostraka serve` has opened the pool. */
+  readonly served?: boolean;
+  readonly s3?: { readonly report: S3Report | null; readonly failure: OperatingError | undefined } | undefined;
+  readonly audit?: { readonly dropped: number; readonly failure: OperatingError | undefined } | undefined;
+  readonly snapshots?: SnapshotsStatus | undefined;
+  /** Why the last round of the snapshot schedule failed. */
+  readonly scheduleFailure?: OperatingError | undefined;
+  readonly lifecycleFailure?: OperatingError | undefined;
+  /** The directory on this machine that holds the working replica. */
+  readonly stateFolder?: string;
+  /** The operator asked for a read-only mount. */
+  readonly readOnly: boolean;
+  /** So many files are open that no other daemon could take over the mount. */
+  readonly tooManyFiles?: boolean | undefined;
+  /** The report of the FUSE connection, if the pool is mounted. */
+  readonly frontEnd?: FrontEndReport | null;
+  /** Why no other daemon can ever take over this mount. */
+  readonly endsBecause?: string | undefined;
+}
+
+/** Probes the disks, and reports the pool as it is afterwards. A disk that hangs delays the report by a few seconds. */
+export async function reportPool(options: ReportOptions): Promise<StatusReport> {
+  const { pool, name, mountpoint, work, stateFolder } = options;
+  const [probed, capacity, counted, keptUnknown, state] = await Promise.all([
+    probeMembers(pool),
+    pool.namespace.space.capacity(),
+    pool.contents.current(),
+    mayKeepUnknown(pool.index),
+    stateFolder === undefined ? undefined : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),
+  ]);
+  const { log, jobs } = pool;
+  const { membership } = pool.diskSet;
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, unavailableDisks(probed));
+  const { endangered, lost } = damaged;
+  const status = pool.namespace.status();
+  const emptied = emptiedDisks(pool, counted);
+  const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied)).map((each) => withOutage(each, pool.outages));
+  const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
+  const voters = voterReports(pool);
+  const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
+  const troubles = troublesOf(options);
+  // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
+  const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
+  const { health, problems } = deriveHealth({
+    code: membership,
+    classes: classes.facts,
+    disks: examined,
+    voters,
+    votersNeeded: votersOf(membership).acknowledgements,
+    stateFolder: state,
+    deadMount: undefined,
+    open: {
+      readOnlyReason: pool.readOnlyReason,
+      syncFailure: pool.storage.syncFailure?.message,
+      writeRefusal: capacity.refusal?.message,
+      freeBytes: capacity.usableFreeBytes,
+      snapshotBytes: options.snapshots?.bytes,
+      endangeredBlobs: endangered,
+      lostBlobs: Math.max(lost, (lastHeal?.result as HealResult | undefined)?.unreadableBlobs ?? 0),
+      damagedRows: counted?.damagedRows ?? 0,
+      scrubDamage: scrubDamage(jobs.history('scrub')),
+      checkFindings: unresolvedFindings(jobs.history('check'), jobs.history('scrub')),
+      troubles,
+      auditFailure: options.audit?.failure && failureText(options.audit.failure),
+      s3Failure: options.s3?.failure && failureText(options.s3.failure),
+    },
+  });
+  const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
+  return {
+    pool: name,
+    pool_id: membership.poolId,
+    state: running === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : running,
+    health,
+    problems,
+    disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
+    warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
+    messages: [...problems.map(({ message }) => message), ...notes(options, emptied, keptUnknown)],
+    code: formatCode(pool.namespace.classes.defined.get()),
+    ...classes.status,
+    mountpoint: mountpoint ?? null,
+    work: work ?? null,
+    disks,
+    voters,
+    usable_bytes: capacity.usableBytes,
+    used_bytes: status.usedBytes,
+    free_bytes: capacity.usableFreeBytes,
+    compression: compressionReport(pool.settings.compressionLevel, counted?.totals),
+    endangered_blobs: endangered,
+    last_count: lastCount(pool),
+    troubles,
+    jobs: jobs
+      .all()
+      .filter(({ state }) => state !== 'idle')
+      .map(jobReport),
+    objects: status.inodes,
+    log: { epoch: log.epoch, position: log.head.position, durable_position: log.durablePosition },
+    daemon_pid: process.pid,
+    front_end: options.frontEnd ?? null,
+    s3: options.s3?.report ?? null,
+    snapshots: options.snapshots ?? null,
+    encrypted: pool.keySlots !== undefined,
+    recovery_undecided: pool.undecided,
+    audit: { dropped_lines: options.audit?.dropped ?? 0 },
+  };
+}
+
+function troublesOf(options: ReportOptions): StatusReport['troubles'] {
+  const { log, services } = options.pool;
+  const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
+  if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
+  if (log.external?.trouble !== undefined) schedule.push({ service: 'the checkpoint of the index', error: log.external.trouble });
+  return [...(services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
+    service,
+    code: error.code,
+    message: error.message,
+  }));
+}
+
+function failureText({ message, path, hint }: OperatingError): string {
+  return `${message}${path === undefined || message.includes(path) ? '' : ` (${path})`}${hint === undefined ? '' : `. ${hint}`}`;
+}
+
+interface ProbedMember extends SetMember {
+  /** Undefined for a disk that is offline. */
+  readonly probe: Probe | undefined;
+}
+
+interface ExaminedDisk extends DiskFacts, PlacedDisk {
+  readonly report: DiskReport;
+}
+
+/** Returns the members as their probes found them. A disk that is reported offline is no longer written to. */
+async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
+  return Promise.all(
+    diskSet.members().map(async (each): Promise<ProbedMember> => {
+      const probed = each.disk;
+      const probe = probed && (await probeDisk(probed));
+      if (probe?.outcome === 'failed' && each.disk === probed) await takeOffline(diskSet, each.member.number, probe.error);
+      const { member, state, disk, reason, readOnly, errors, returned, reservedBytes } = each;
+      const now = { member, state, disk, reason, readOnly, errors, returned, reservedBytes };
+      if (disk === undefined) return { ...now, probe: undefined };
+      // The disk went offline and came back while the probe ran.
+      if (disk !== probed) return { ...now, probe: await probeDisk(disk) };
+      if (probe?.outcome === 'failed' && !shortageCodes.has(probe.error.code))
+        return { ...now, state: 'offline', disk: undefined, reason: probe.error, probe: undefined };
+      return { ...now, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
+    }),
+  );
+}
+
+function unavailableDisks(members: readonly SetMember[]): ReadonlySet<DiskNumber> {
+  return new Set(members.filter(({ disk, member }) => disk === undefined || member.state === 'failed').map(({ member }) => member.number));
+}
+
+function examine(
+  each: ProbedMember,
+  endangered: boolean,
+  counted: CountedContents | undefined,
+  emptied: ReadonlySet<DiskNumber>,
+): ExaminedDisk {
+  const { member, probe } = each;
+  const answer = probe?.outcome === 'answered' ? probe : undefined;
+  const report = diskReport(each, endangered, counted);
+  return {
+    report,
+    readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
+    unanswered: probe?.outcome === 'failed' ? probe.error.message : probe?.outcome === 'late' ? 'it did not answer in time' : undefined,
+    harmfulSetting: answer?.harmfulSetting,
+    emptied: emptied.has(member.number),
+    directory: report.path,
+    zone: member.zone,
+    fileSystem: answer?.capacity.fileSystem,
+  };
+}
+
+function diskReport(each: ProbedMember, endangered: boolean, counted: CountedContents | undefined): DiskReport {
+  const { member, state, disk, reason, errors, returned, reservedBytes, probe } = each;
+  const { capacity, fileSystem } = probe?.outcome === 'answered' ? probe : {};
+  const usedBytes = capacity === undefined ? 0 : capacity.totalBytes - capacity.freeBytes;
+  // A witness has no shards. An offline disk still has those that the index lists.
+  const content =
+    member.role === 'data' && counted !== undefined ? (counted.disks.get(member.number) ?? { shards: 0, bytes: 0 }) : undefined;
+  return {
+    path: disk?.directory ?? member.directory,
+    id: member.id,
+    number: member.number,
+    role: member.role,
+    zone: member.zone ?? null,
+    state: shownState(state, member.state, endangered && returned && member.role === 'data'),
+    present: disk !== undefined,
+    reason: reason === undefined ? null : reasonWithoutPath(reason.message, reason.disk ?? member.directory),
+    voter: member.voter,
+    size_bytes: capacity?.totalBytes ?? 0,
+    used_bytes: usedBytes,
+    free_bytes: capacity?.freeBytes ?? 0,
+    free_inodes: fileSystem?.freeInodes ?? null,
+    shards: content?.shards ?? null,
+    shard_bytes: content?.bytes ?? null,
+    reserve_bytes: reservedBytes,
+    other_bytes: content === undefined || capacity === undefined ? null : Math.max(0, usedBytes - content.bytes - reservedBytes),
+    level: content === undefined || capacity === undefined ? null : diskLevel(content.bytes, capacity.freeBytes),
+    counted_at: content === undefined ? null : (counted?.countedAt ?? null),
+    errors,
+  };
+}
+
+function lastCount({ jobs }: Pool): CountReport | null {
+  const found = jobs.lastResult('heal')?.result as HealResult | undefined;
+  if (found === undefined) return null;
+  // Earlier versions did not count damaged rows.
+  const { whole, blobs, endangeredBlobs, outBlobs, damagedRows = 0, countedAt } = found;
+  return { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt };
+}
+
+function voterReports(pool: Pool): VoterReport[] {
+  const members = new Map(pool.diskSet.members().map((each) => [each.member.number, each]));
+  return pool.log.voters().map((voter) => {
+    const found = members.get(voter.number);
+    return {
+      path: found?.disk?.directory ?? found?.member.directory ?? `disk ${voter.number}`,
+      state: voter.state,
+      reason: voter.reason ?? null,
+      synced_position: voter.syncedPosition,
+      replica_position: voter.replicaPosition,
+    };
+  });
+}
+
+function drainingDisks(pool: Pool): DiskNumber[] {
+  const { members } = pool.diskSet.membership;
+  return members.filter(({ role, state }) => role === 'data' && state === 'draining').map(({ number }) => number);
+}
+
+/** Returns the drained disks that only wait to be removed. */
+function emptiedDisks(pool: Pool, counted: CountedContents | undefined): ReadonlySet<DiskNumber> {
+  // Only the last run counts, because a disk may have been reactivated and filled after an earlier one.
+  const last = pool.jobs.isActive('drain') ? undefined : pool.jobs.history('drain')[0];
+  const drained = new Set((last?.result as DrainResult | null | undefined)?.emptyDisks);
+  // A draining disk still receives new data while too few other disks are online.
+  const filledAgain = (number: DiskNumber): boolean => counted?.disks.has(number) === true && counted.beganAt > (last?.finishedAt ?? 0);
+  // An offline disk receives nothing, so a count made since it went offline is enough, even while other disks are draining.
+  const holdsNothing = (number: DiskNumber): boolean =>
+    pool.diskSet.disk(number) === undefined &&
+    counted?.offlineDisks.has(number) === true &&
+    !counted.disks.has(number) &&
+    counted.damagedRows === 0;
+  return new Set(drainingDisks(pool).filter((number) => (drained.has(number) && !filledAgain(number)) || holdsNothing(number)));
+}
+
+/** If the row cannot be read, assume that recovery kept data. */
+async function mayKeepUnknown(index: Pool['index']): Promise<boolean> {
+  try {
+    return await keepsUnknown(index);
+  } catch (error) {
+    if (error instanceof DecodeError) return true;
+    throw error;
+  }
+}
+
+function drainMessages(pool: Pool, emptied: ReadonlySet<DiskNumber>): string[] {
+  return drainingDisks(pool).map((number) =>
+    emptied.has(number)
+      ? `Disk ${number} is empty: remove it with "ostraka disk remove".`
+      : `Disk ${number} is being drained${pool.jobs.isActive('drain') ? '' : ', but no drain is running. Resume it with "ostraka disk drain"'}.`,
+  );
+}
+
+/** Returns what the operator should know although it does not affect the pool's health. */
+function notes(
+  { pool, mountpoint, readOnly: wanted, tooManyFiles, endsBecause, audit }: ReportOptions,
+  emptied: ReadonlySet<DiskNumber>,
+  keptUnknown: boolean,
+): string[] {
+  const found = [...pool.settingsStore.notices, ...indexRisks(pool.diskSet.membership)];
+  if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
+  if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
+    found.push(
+      `The pool can be opened for writing only ${plural(EPOCH_MAX - pool.log.epoch, 'more time')}. Copy its files to a new pool before then.`,
+    );
+  if (tooManyFiles === true)
+    found.push(
+      'Too many files are open for a takeover. Until some are closed, a daemon crash ends the mount and "ostraka restart" is refused.',
+    );
+  if (endsBecause !== undefined)
+    found.push(
+      `The mount cannot survive a daemon crash or restart: ${endsBecause}. Free space in /dev/shm, then unmount the pool and mount it again.`,
+    );
+  if (audit !== undefined && audit.dropped > 0)
+    found.push(
+      `The audit log has dropped ${plural(audit.dropped, 'line')} since the daemon started. The system disk was full, slow or failing.`,
+    );
+  if (pool.undecided)
+    found.push(
+      'The index was restored from an earlier state, and may lack newer files, locks and holds. No data from before that is freed, and ' +
+        `nothing expires, until you accept it. If nothing is missing, ${pool.log.external === undefined ? 'unmount the pool' : 'stop all nodes'} and run "ostraka recover --discard-unknown".`,
+    );
+  else if (keptUnknown)
+    found.push(
+      'Recovery kept data that belongs to no file. If no files are missing, unmount the pool and delete it with "ostraka recover --discard-unknown".',
+    );
+  found.push(...drainMessages(pool, emptied));
+  return found;
+}
+
+/**
+ * Reports what remains to be written before the pool is closed.
+ * @param pool undefined if it is not open yet
+ */
+export function reportStop(
+  pool: Pool | undefined,
+  step: StopProgress['step'],
+  { mountpoint, mountOptions, work }: Pick<ReportOptions, 'mountpoint' | 'work'> & { readonly mountOptions: MountOptions },
+): StopProgress {
+  return {
+    step,
+    opened_for: mountpoint !== undefined ? 'mount' : work === SERVE ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
+    dirty_bytes: pool?.namespace.status().dirtyBytes ?? 0,
+    unsynced_bytes: pool?.storage.unsyncedBytes ?? 0,
+    changes: pool === undefined ? 0 : Math.max(0, pool.log.head.position - pool.log.durablePosition),
+    late_disks: (pool?.diskSet.members() ?? []).filter(({ state }) => state === 'suspect').map(({ member }) => member.directory),
+  };
+}

@@ -1,0 +1,365 @@
+/**
+ * The process that makes a machine a node of a cluster. It follows or leads each partition, accepts its peers, routes S3 requests, and
+ * answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the design.
+ */
+import { rm } from 'node:fs/promises';
+import { must } from '../base/assert.js';
+import { systemClock, systemRandom } from '../base/async/clock.js';
+import { repeatEvery } from '../base/async/repeater.js';
+import { cipherFor } from '../base/crypto/message-cipher.js';
+import type { PoolKeys } from '../base/crypto/pool-keys.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
+import type { Log } from '../base/log.js';
+import { packageVersion } from '../base/package-root.js';
+import type { KeyValueStore } from '../cluster/api/key-value.js';
+import { partitionName } from '../cluster/api/partition-name.js';
+import { connectEtcd } from '../cluster/etcd/connect.js';
+import { watchBuckets } from '../cluster/partitions/bucket-map.js';
+import { listenForPeers } from '../cluster/peers/peer-listener.js';
+import { Peers } from '../cluster/peers/peers.js';
+import { partitionsOf } from '../cluster/registry/registry.js';
+import { readClusterReport } from '../cluster/registry/report.js';
+import { watchCluster, type WatchedCluster } from '../cluster/registry/watch-cluster.js';
+import { AdminLog } from '../monitoring/audit/admin-log.js';
+import { ControlAudit } from '../admin/api/control-audit.js';
+import { nodeMountpoint } from '../admin/client/node-mount-client.js';
+import { stayReachable } from '../admin/socket/reachable.js';
+import { partitionFolders, serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
+import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from '../config/folders.js';
+import { readDefinition, type PoolDefinition } from '../config/pool-definition.js';
+import { ownCaller } from '../monitoring/audit/caller.js';
+import type { ControlRequest, StopProgress } from '../admin/control-protocol.js';
+import { ControlServer } from '../admin/socket/control-server.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
+import { partitionOfRequest } from './partition/control-routing.js';
+import { followPartition, type PartitionOnNode } from './partition/follow.js';
+import { takeLocalLock } from './partition/local-lock.js';
+import { partitionKeys } from './partition/partition-keys.js';
+import { saveReplica } from './partition/save-replica.js';
+import { closeAll, type Closing } from '../pool/pool.js';
+import { ControlRelay, type Origin } from './control-relay.js';
+import { updateDefinition } from './definitions.js';
+import { reportHalted } from './halted-report.js';
+import { NodeConsole } from './node-console.js';
+import { PartitionRole } from './partition-role.js';
+import { Presence } from './presence.js';
+import { Replica } from './replica.js';
+import { RouterService } from './router-service.js';
+import { Standby } from './standby.js';
+import { changeStores, isStoreRequest } from './store-requests.js';
+
+const ETCD_RETRY_MS = 1000;
+/** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
+const MEMBER_CHECK_MS = 500;
+/** How often it copies the partitions' lists of stores to its pool definitions. */
+const DEFINITIONS_MS = 30_000;
+
+export interface NodeOptions {
+  readonly folders: Folders;
+  /** The definition of partition 0. */
+  readonly definition: PoolDefinition;
+  readonly cluster: ClusterSettings;
+  readonly keys: PoolKeys | undefined;
+  /** A command waits for the start, and can report a failure. Otherwise the node keeps trying to reach etcd. */
+  readonly attended: boolean;
+  readonly log: Log;
+  readonly progress: (text: string) => void;
+}
+
+interface Parts {
+  readonly kv: KeyValueStore;
+  readonly view: WatchedCluster;
+  readonly buckets: Awaited<ReturnType<typeof watchBuckets>>;
+  readonly relay: ControlRelay;
+  readonly router: RouterService;
+  readonly web: NodeConsole;
+}
+
+export class ClusterNode {
+  /** Resolves when the node begins to stop. */
+  readonly closing: Promise<void>;
+  readonly stopped: Promise<void>;
+  /** After a restart request: the command that starts the next process. */
+  nextCommand: readonly string[] | undefined;
+  readonly #options: NodeOptions;
+  readonly #closers: Closing[] = [];
+  readonly #controls: ControlServer[] = [];
+  readonly #roles: PartitionRole[] = [];
+  #parts: Parts | undefined;
+  #stopping = false;
+  #beginClosing: () => void = () => undefined;
+
+  constructor(options: NodeOptions) {
+    this.#options = options;
+    this.closing = new Promise((resolve) => (this.#beginClosing = resolve));
+    this.stopped = this.closing.then(() => closeAll(this.#closers));
+  }
+
+  /** The URL of the node's S3 server, if it runs. */
+  get endpoint(): string | undefined {
+    return this.#parts?.router.server?.url;
+  }
+
+  /** Describes the node in one line. */
+  get summary(): string {
+    const { cluster } = this.#options;
+    const led = this.#roles.flatMap((role, partition) => (role.serves ? [partition] : []));
+    const { view, router } = this.#parts ?? {};
+    const shared = [view?.failure, view?.halted === true ? view.whyLeaderless(0) : undefined, router?.failure];
+    const failures = [...shared.map((error) => error?.message), ...this.#roles.map(({ failure }) => failure)];
+    const role = led.length === 0 ? 'leads no partition' : `leads partition${led.length > 1 ? 's' : ''} ${led.join(', ')}`;
+    return [`Node ${cluster.node.name} ${role}`, ...new Set(failures.filter((text) => text !== undefined))].join('; ');
+  }
+
+  /** @throws OperatingError after closing everything that it had opened */
+  async start(): Promise<void> {
+    try {
+      await this.#open();
+    } catch (error) {
+      await this.stop().catch(ignoreFailure);
+      throw error;
+    }
+  }
+
+  /** Hands the node's partitions over, finishes its requests and leaves the cluster until the next start. */
+  stop(): Promise<void> {
+    this.#stopping = true;
+    this.#beginClosing();
+    return this.stopped;
+  }
+
+  /** Sends the pending answers and closes the control connections. */
+  async endControl(): Promise<void> {
+    await Promise.all(this.#controls.map((control) => control.close()));
+  }
+
+  async #open(): Promise<void> {
+    const { folders, cluster, keys, log } = this.#options;
+    const lock = await takeLocalLock(folders, cluster.name, 'node');
+    this.#closers.push(() => lock.close());
+    for (const { run } of [folders, partitionFolders(folders)]) await ensureFolder(run, true);
+    const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
+    this.#closers.push(() => kv.close());
+    const view = await this.#reachEtcd(kv);
+    this.#closers.push(() => view.close());
+    this.#checkMembership(view);
+    const { name: self, listen } = cluster.node;
+    const socketOf = (partition: number, service: string): string | undefined =>
+      this.#roles[partition]?.serves === true ? serviceSocket(partitionFolders(folders), this.#poolOf(partition), service) : undefined;
+    const listener = await listenForPeers({
+      ...listen,
+      socketOf,
+      log,
+      clock: systemClock,
+      get secret() {
+        return view.secret;
+      },
+    });
+    this.#closers.push(() => listener.close());
+    const peers = new Peers({
+      view,
+      self,
+      socketOf,
+      get secret() {
+        return view.secret;
+      },
+    });
+    this.#closers.push(() => peers.close());
+    const buckets = await watchBuckets({ kv, partitions: view.partitions, masterKey: keys?.exportMaster(), log });
+    this.#closers.push(() => buckets.close());
+    const router = new RouterService({ ...this.#options, kv, view, peers, buckets });
+    this.#closers.push(() => router.stop());
+    await router.start();
+    if (router.failure !== undefined && this.#options.attended) throw router.failure;
+    const routes = (): boolean => !this.#stopping && router.failure === undefined;
+    const web = new NodeConsole({ ...this.#options, self, view, peers, buckets, routes });
+    this.#closers.push(() => web.stop());
+    await web.start();
+    this.#parts = { web, kv, view, buckets, relay: new ControlRelay(peers), router };
+    for (const partition of partitionsOf(view)) await this.#openControl(kv, partition);
+    this.#takeRoles(kv, view, await packageVersion());
+    this.#closers.push(
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
+      repeatEvery(systemClock, DEFINITIONS_MS, () => this.#updateDefinitions()),
+    );
+    log('info', `node ${self} of cluster ${cluster.name} is running`);
+  }
+
+  async #reachEtcd(kv: KeyValueStore): Promise<WatchedCluster> {
+    const { attended, progress } = this.#options;
+    for (; ; await systemClock.sleep(ETCD_RETRY_MS))
+      try {
+        return await watchCluster(kv, systemClock);
+      } catch (error) {
+        if (attended || !isErrno(error, 'ENOTCONN')) throw error;
+        progress(`Waiting for etcd: ${asOperatingError(error).message}`);
+      }
+  }
+
+  /** @throws OperatingError EPERM if the node has been removed, or another machine has taken its name */
+  #checkMembership({ registry }: WatchedCluster): void {
+    const { name, node } = this.#options.cluster;
+    if (registry.nodes.get(node.name)?.id === node.id) return;
+    throw new OperatingError('EPERM', `this machine is no longer node "${node.name}" of cluster "${name}"`, {
+      hint: `Run "ostraka cluster join ${name}" to join again, or "ostraka cluster leave ${name}" to forget the cluster.`,
+    });
+  }
+
+  #stopUnlessMember(view: WatchedCluster): void {
+    try {
+      this.#checkMembership(view);
+    } catch (error) {
+      this.#options.log('warn', `stopping: ${asOperatingError(error).message}`);
+      this.stop().catch(ignoreFailure);
+    }
+  }
+
+  #takeRoles(kv: KeyValueStore, view: WatchedCluster, version: string): void {
+    const { folders, cluster, keys, log } = this.#options;
+    const self = cluster.node.name;
+    const presence = new Presence({
+      kv,
+      name: self,
+      leaseSeconds: view.registry.config.leaseSeconds,
+      describe: () => ({
+        pid: process.pid,
+        version,
+        endpoint: this.endpoint ?? null,
+        upToDate: this.#roles.flatMap((role, partition) => (role.upToDate ? [partition] : [])),
+        ...(view.halted && { halted: this.#roles.every(({ halted }) => halted) }),
+      }),
+      log,
+    });
+    this.#closers.push(() => presence.close());
+    view.ownObstacle = (partition) => presence.failure ?? this.#roles[partition]?.obstacle;
+    // A daemon that is starting should have the processors to itself.
+    const isWanted = (): boolean =>
+      !view.halted && this.#roles.some(({ follows }) => follows) && this.#roles.every(({ follows, serves }) => follows || serves);
+    const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
+    this.#closers.push(() => standby.close());
+    for (const partition of partitionsOf(view)) {
+      const pool = this.#poolOf(partition);
+      const own = async (): Promise<PartitionOnNode> => ({
+        ...{ folders, kv, log, keys: partitionKeys(keys, partition) },
+        definition: await readDefinition(folders, pool),
+      });
+      const replica = new Replica({
+        ...{ folders, pool, log },
+        follow: async () => followPartition(await own()),
+        save: async (signal) => saveReplica(await own(), signal),
+      });
+      this.#roles.push(new PartitionRole({ partition, pool, self, kv, view, presence, replica, standby, log }));
+    }
+    this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
+  }
+
+  async #openControl(kv: KeyValueStore, partition: number): Promise<void> {
+    const { folders, cluster, log } = this.#options;
+    const definition = await updateDefinition(folders, kv, cluster, partition);
+    const paths = poolPaths(folders, definition.name);
+    await writePid(folders, definition.name);
+    const control = await ControlServer.open(paths.socket, (request, connection, caller) =>
+      this.#handle(partition, request, { connection, caller }),
+    );
+    this.#controls.push(control);
+    await linkSocket(folders, definition).catch(ignoreFailure);
+    const stopChecks = stayReachable(control, folders, definition.name, log);
+    this.#closers.push(async () => {
+      stopChecks();
+      control.stopListening();
+      await rm(paths.pid, { force: true });
+      await unlinkSocket(folders, definition);
+    });
+  }
+
+  async #updateDefinitions(): Promise<void> {
+    const { folders, cluster } = this.#options;
+    const { kv, view } = must(this.#parts, 'the node is running');
+    for (const partition of partitionsOf(view)) await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
+  }
+
+  #poolOf(partition: number): string {
+    return partitionName(this.#options.cluster.name, partition);
+  }
+
+  /** @param asked the partition on whose socket the request arrived */
+  async #handle(asked: number, request: ControlRequest, origin: Origin): Promise<unknown> {
+    const { view, buckets, relay, router, web } = must(this.#parts, 'the node is running');
+    const send = (partition: number, sent: ControlRequest): Promise<unknown> => relay.send(partition, sent, origin);
+    if (request.verb === 'stop-progress') return this.#stopProgress();
+    if (this.#stopping) throw new OperatingError('ECONNRESET', 'the node is shutting down');
+    if (isStoreRequest(request) && asked === 0)
+      return changeStores(request, view.partitions, send).finally(() => this.#updateDefinitions());
+    switch (request.verb) {
+      case 'status':
+        return {
+          ...(await this.#withMount(asked, await this.#statusOf(asked, view, () => send(asked, request)))),
+          daemon_pid: process.pid,
+          s3: router.report,
+          console: web.report,
+          cluster: this.#placeOf(asked, view),
+        };
+      case 's3':
+        await this.#audited(request, origin, () => router.change(request.settings));
+        return router.report;
+      case 'writers':
+        return { mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] };
+      case 'console':
+        await this.#audited(request, origin, () => web.configure(request.settings));
+        return web.report;
+      case 'console-login':
+        return web.login(() => send(0, request));
+      case 'cluster-report':
+        return readClusterReport(must(this.#parts, 'the node is running').kv);
+      case 'release':
+        return { stays: true };
+      case 'restart':
+        this.nextCommand = request.command;
+        await this.#audited(request, origin, () => this.stop());
+        return { pid: process.pid, served: true };
+      case 'stop':
+        await this.#audited(request, origin, () => this.stop());
+        return { pid: process.pid, stalled_disks: [], durable: true, served: true };
+      default:
+        return send((await partitionOfRequest(request, buckets)) ?? asked, request);
+    }
+  }
+
+  /** Records a request that the node carries out itself. The leaders record the others. */
+  #audited(request: ControlRequest, { connection, caller }: Origin, action: () => Promise<unknown>): Promise<unknown> {
+    const { folders, cluster, keys, log } = this.#options;
+    const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
+    const cipher = cipherFor('audit', { keys, random: systemRandom });
+    const admin = new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher);
+    return new ControlAudit(admin, ownCaller()).run(request, connection, caller, action);
+  }
+
+  #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
+    const { name, node } = this.#options.cluster;
+    return { name, partition, partitions: view.partitions, node: node.name, leader: view.leaderOf(partition)?.name ?? null };
+  }
+
+  /** A halted cluster has no leader to ask. */
+  async #statusOf(partition: number, view: WatchedCluster, ask: () => Promise<unknown>): Promise<StatusReport> {
+    try {
+      return (await ask()) as StatusReport;
+    } catch (error) {
+      const { folders } = this.#options;
+      const { rollback } = view.registry;
+      if (rollback === undefined) throw error;
+      return reportHalted(folders, await readDefinition(folders, this.#poolOf(partition)), rollback);
+    }
+  }
+
+  /** Adds this node's mount of the partition to the leader's status. */
+  async #withMount(partition: number, report: StatusReport): Promise<StatusReport> {
+    const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition), 'status');
+    return mountpoint === null ? report : { ...report, mountpoint, state: report.state === 'read-only' ? 'read-only' : 'mounted' };
+  }
+
+  #stopProgress(): StopProgress {
+    const step = this.#stopping ? 'closing' : 'serving';
+    return { step, dirty_bytes: 0, unsynced_bytes: 0, changes: 0, late_disks: [], opened_for: 'serving' };
+  }
+}

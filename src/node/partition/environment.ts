@@ -1,0 +1,79 @@
+/** The environment in which a partition's leader opens its pool: the log and the witness are in etcd, and all disks are fenced stores. */
+import { must } from '../../base/assert.js';
+import { OperatingError } from '../../base/errors.js';
+import { timeoutFactor } from '../../cluster/api/etcd-settings.js';
+import type { Leadership } from '../../cluster/api/leadership.js';
+import type { RestorableReplica } from '../../cluster/log/catch-up.js';
+import { openEtcdLog, type FullEtcdHandler } from '../../cluster/log/etcd-log.js';
+import { fencedStores, responsiveStores } from '../../cluster/log/guarded-stores.js';
+import { HighWaterMarks } from '../../cluster/log/high-water-marks.js';
+import { LOGS_BYTES_MAX } from '../../cluster/log/limits.js';
+import { NativeStripeIo } from '../../disk/device/native-stripe.js';
+import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
+import { objectOpener } from '../../disk/object/object-opener.js';
+import { connectS3 } from '../../disk/s3/connect.js';
+import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
+import { nativeEnvironment, type PoolEnvironment } from '../../pool/environment.js';
+import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
+import { readPartition, withWitness } from './read-partition.js';
+
+export interface PartitionEnvironmentOptions extends PartitionOnNode {
+  readonly leadership: Leadership;
+  /** Called if the working replica fails. The next leader or follower builds a new one. */
+  readonly workingFailed?: (() => void) | undefined;
+  readonly whenFull?: FullEtcdHandler | undefined;
+  /** The default is the partition's share of LOGS_BYTES_MAX. */
+  readonly logBytesMax?: number | undefined;
+}
+
+/** The next leader is usually on another machine, so a journal in this one's memory could save nothing. */
+const NO_JOURNAL: Journal = {
+  capacityBytes: 0,
+  freeBytes: () => 0,
+  append: () => undefined,
+  trim: () => undefined,
+  recover: () => [],
+  reset: () => undefined,
+  close: () => undefined,
+};
+
+/**
+ * Returns the environment for one leadership.
+ * @throws OperatingError ENOENT if etcd does not have the partition; the errors of `HighWaterMarks.check`
+ */
+export async function partitionEnvironment(options: PartitionEnvironmentOptions): Promise<PoolEnvironment> {
+  const { folders, definition, kv, leadership, keys, log, workingFailed, whenFull, connect: connectStore = connectS3 } = options;
+  const { name, partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
+  const { poolId } = definition;
+  const { membership, place } = await readPartition(kv, name, partition);
+  if (membership.poolId !== poolId) throw new OperatingError('ENOENT', `etcd holds another pool as partition ${partition} of "${name}"`);
+  const { clock, random, chunkCodec, replicas, owner, changeDefinition } = nativeEnvironment(folders, definition, log, { keys });
+  // The definition may still name stores that have left.
+  const stores = [...membership.members, ...definition.members].flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
+  const addresses = [...new Set(stores)];
+  const active = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed').length;
+  const spare = addresses.length - Math.max(1, active - membership.m);
+  const fenced = fencedStores(responsiveStores(connectStore, addresses, spare, clock), leadership, clock);
+  const source = { kv, leadership, partition, poolId, clock, seen: await openSeenPoint(options) };
+  const marks = await HighWaterMarks.check({ ...source, addresses, membership, connect: fenced });
+  const { connect } = marks;
+  const opener = objectOpener(withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)));
+  const { logBytesMax = LOGS_BYTES_MAX / place.partitions } = options;
+  let replica: RestorableReplica | undefined;
+  const openQuorumLog: OpenQuorumLog = (quorum) =>
+    openEtcdLog(quorum, {
+      ...{ ...source, connect, marks, whenFull, logBytesMax, log, ciphers: ciphersOf(keys) },
+      timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
+      replica: must(replica, 'the working replica is opened before the log'),
+      disks: must(quorum.disks, 'a pool passes its disks to the log'),
+    });
+  return {
+    ...{ clock, random, keys, opener, replicas, owner, ...(chunkCodec && { chunkCodec }), ...(changeDefinition && { changeDefinition }) },
+    stripeIo: new MixedStripeIo(new NativeStripeIo(definition.code)),
+    makeWitness: undefined,
+    openWorkingReplica: async () => (replica = await openPartitionReplica(options, workingFailed)),
+    openJournal: () => Promise.resolve(NO_JOURNAL),
+    removeJournal: () => Promise.resolve(),
+    layers: { openQuorumLog },
+  };
+}

@@ -1,0 +1,68 @@
+/** Follows a partition's log into the working replica that the partition's daemon opens when this node takes the lead. */
+import { join } from 'node:path';
+import { must } from '../../base/assert.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { cipherFor } from '../../base/crypto/message-cipher.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import type { Log } from '../../base/log.js';
+import type { KeyValueStore } from '../../cluster/api/key-value.js';
+import type { Ciphers, RestorableReplica } from '../../cluster/log/catch-up.js';
+import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
+import { Follower } from '../../cluster/log/follower.js';
+import { connectS3 } from '../../disk/s3/connect.js';
+import { currentBootId, openWorkingReplica } from '../../index/sqlite/sqlite-working.js';
+import { ensureFolder, poolPaths, type Folders } from '../../config/folders.js';
+import type { PoolDefinition } from '../../config/pool-definition.js';
+import { SeenFile } from './seen-file.js';
+
+export interface PartitionOnNode {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  /** The default is the definition's field `cluster`. */
+  readonly place?: { readonly name: string; readonly partition: number };
+  readonly kv: KeyValueStore;
+  /** The partition's own keys. */
+  readonly keys: PoolKeys | undefined;
+  readonly log: Log;
+  /** The default connects to S3. */
+  readonly connect?: ConnectStore | undefined;
+}
+
+export function ciphersOf(keys: PoolKeys | undefined): Ciphers {
+  return { log: cipherFor('log', { keys, random: systemRandom }), export: cipherFor('export', { keys, random: systemRandom }) };
+}
+
+const replicaFolder = (folders: Folders, { name, poolId }: PoolDefinition): string => join(poolPaths(folders, name).working, poolId);
+
+/** The caller must hold the lock of the replica. */
+export function openSeenPoint({ folders, definition, log }: Pick<PartitionOnNode, 'folders' | 'definition' | 'log'>): Promise<SeenFile> {
+  return SeenFile.open(replicaFolder(folders, definition), log);
+}
+
+export async function openPartitionReplica(
+  { folders, definition, keys, log }: Pick<PartitionOnNode, 'folders' | 'definition' | 'keys' | 'log'>,
+  onFailed: (() => void) | undefined,
+): Promise<RestorableReplica> {
+  await ensureFolder(folders.state, false);
+  const directory = replicaFolder(folders, definition);
+  return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed });
+}
+
+/** The caller ensures that no other process uses the replica until `stop` has resolved. */
+export async function followPartition(options: PartitionOnNode): Promise<Follower> {
+  const { definition, kv, keys, log, connect = connectS3 } = options;
+  const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
+  // A replica that fails loses its point, and the follower then restores it.
+  const openReplica = (): Promise<RestorableReplica> => openPartitionReplica(options, () => undefined);
+  return new Follower({
+    kv,
+    partition,
+    poolId: definition.poolId,
+    connect,
+    ciphers: ciphersOf(keys),
+    clock: systemClock,
+    log,
+    openReplica,
+    seen: await openSeenPoint(options),
+  });
+}

@@ -1,0 +1,294 @@
+/**
+ * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
+ * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
+ */
+import { must } from '../../base/assert.js';
+import { systemClock, type Cancel } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { Semaphore } from '../../base/async/semaphore.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { KeyValueStore } from '../../cluster/api/key-value.js';
+import type { Leadership } from '../../cluster/api/leadership.js';
+import type { FileServer } from '../../cluster/files/file-server.js';
+import { FILES_SERVICE } from '../../cluster/files/protocol.js';
+import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
+import { BucketMap, partitionIn } from '../../cluster/partitions/bucket-map.js';
+import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../cluster/partitions/calls.js';
+import { ACCOUNTS_POLL_MS, COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../cluster/partitions/limits.js';
+import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/partitions/remote-source.js';
+import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
+import type { Peers } from '../../cluster/peers/peers.js';
+import { ConnectionPool } from '../../cluster/routing/connection-pool.js';
+import type { S3Response } from '../../frontend/s3/api/exchange.js';
+import { Misdirected, type BucketSummary, type OtherPartitions, type PartitionServing } from '../../frontend/s3/api/partition.js';
+import type { S3Server, S3ServerOptions } from '../../frontend/s3/api/server.js';
+import type { SiteRequest } from '../../frontend/s3/api/site.js';
+import { S3Error } from '../../frontend/s3/protocol/errors.js';
+import { createsBucket, type Target } from '../../frontend/s3/protocol/target.js';
+import { startS3Server } from '../../frontend/s3/server.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
+import { formatListen } from '../../config/s3-settings.js';
+import { isAccountRequest } from '../../admin/accounts/account-protocol.js';
+import type { ControlRequest } from '../../admin/control-protocol.js';
+import { pageOf, type BucketReport, type Page } from '../../monitoring/api/server-report.js';
+import { forwardForUser, NodeControl } from './console-front.js';
+import { bucketOfRequest, partitionOfRequest } from './control-routing.js';
+import { serveMounts, type MountedParts } from './mount-service.js';
+
+export interface PartitionFrontOptions {
+  readonly leadership: Leadership;
+  readonly kv: KeyValueStore;
+  readonly peers: Peers;
+  /** The master key of partition 0, if the cluster is encrypted. */
+  readonly masterKey?: Uint8Array | undefined;
+  /** Returns the path of the Unix socket on which this daemon offers a service. */
+  readonly socketOf: (service: string) => string;
+  /** The URL of this node's router. By default it is made from the S3 settings. */
+  readonly publicUrl?: string | undefined;
+  /** The node's control socket for partition 0. */
+  readonly nodeSocket: string;
+  readonly refusal?: PartitionServing['refusal'];
+  readonly log: Log;
+}
+
+/** The open partition. */
+interface Parts {
+  readonly store: PoolObjects;
+  /** Resolves when all that was committed is durable. */
+  readonly durable: () => Promise<void>;
+  /** Answers a control request from this partition alone. */
+  readonly control: (request: ControlRequest) => Promise<unknown>;
+}
+
+/** What the leaders ask each other. */
+interface Methods extends SourceMethods {
+  accounts(nothing: undefined): Promise<AccountsCopy>;
+  buckets(nothing: undefined): Promise<BucketSummary[]>;
+  bucket(name: string): Promise<Bucket | undefined>;
+  control(request: ControlRequest): Promise<unknown>;
+}
+
+export class PartitionFront {
+  /** It carries the requests of the console's operator. */
+  readonly node: NodeControl;
+  readonly #connections: ConnectionPool;
+  readonly #options: PartitionFrontOptions;
+  readonly #map: BucketMap;
+  readonly #caller: Caller<Methods>;
+  /** The numbers of the other partitions. */
+  readonly #others: readonly number[];
+  readonly #copies = new Semaphore(COPIES_MAX);
+  #parts: Parts | undefined;
+  #owned: OwnedAccounts | undefined;
+  #copied: CopiedAccounts | undefined;
+  #stopPolling: Cancel | undefined;
+  #calls: CallServer | undefined;
+  #s3: S3Server | undefined;
+  #files: FileServer | undefined;
+
+  constructor(options: PartitionFrontOptions) {
+    const { kv, peers, masterKey, leadership } = options;
+    const { partitions } = peers.view;
+    this.#options = options;
+    this.#map = new BucketMap({ kv, partitions, masterKey });
+    this.node = new NodeControl(options.nodeSocket);
+    this.#connections = new ConnectionPool(peers, 's3');
+    this.#caller = new Caller(peers);
+    this.#others = Array.from({ length: partitions }, (_, number) => number).filter((number) => number !== leadership.partition);
+  }
+
+  /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
+  async attach(parts: Parts): Promise<void> {
+    const { leadership, socketOf, log } = this.#options;
+    const { store, durable } = (this.#parts = parts);
+    if (this.#others.length === 0) return;
+    const claims = (store.buckets.names = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log }));
+    await claims.reconcile();
+    if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, durable);
+    else {
+      const copied = (this.#copied = new CopiedAccounts(store.accounts, leadership, () => this.#caller.call(0, 'accounts', undefined)));
+      const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
+      this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
+      void poll();
+    }
+    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts), log);
+  }
+
+  /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
+  async serveMounts(parts: MountedParts, self: string): Promise<void> {
+    const { socketOf, log } = this.#options;
+    this.#files = await serveMounts(parts, { path: socketOf(FILES_SERVICE), self, confirm: () => this.#confirm(), log });
+  }
+
+  /** Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests. */
+  async startS3(options: S3ServerOptions): Promise<S3Server> {
+    const { publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
+    await this.#s3?.close();
+    return (this.#s3 = await startS3Server({ ...options, partition: this.serving('s3', publicUrl), others: this.others }));
+  }
+
+  /** Returns what an HTTP server needs to serve the routers. */
+  serving(service: string, url: string): PartitionServing {
+    const { socketOf, refusal } = this.#options;
+    return { socket: socketOf(service), url, refusal, prepare: (bucket) => this.#prepare(bucket), confirm: () => this.#confirm() };
+  }
+
+  /** Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's. @throws S3Error */
+  async forward(request: SiteRequest, keyId: string, target: Target, region: string): Promise<S3Response | undefined> {
+    const { peers, leadership } = this.#options;
+    const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
+    const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;
+    const partition = (await this.#partitionElsewhere(target.bucket)) ?? (isNew ? await this.#emptiest() : leadership.partition);
+    if (partition === leadership.partition) return undefined;
+    await request.admit(keyId);
+    const key = accounts.accessKey(keyId);
+    if (key === undefined) throw new S3Error('InvalidAccessKeyId');
+    return forwardForUser(peers, this.#connections, partition, { request, target, signing: { key, region } });
+  }
+
+  /** Undefined if the cluster has one partition. */
+  get others(): OtherPartitions | undefined {
+    return this.#others.length === 0 ? undefined : { buckets: () => this.#otherBuckets(), source: (name) => this.#source(name) };
+  }
+
+  /**
+   * Waits, for a bounded time, until the present writes have ended and no later one is slow. The server keeps serving meanwhile. A download
+   * need not be waited for, because the next leader continues it.
+   */
+  async outlastSlowWrites(): Promise<void> {
+    const askedMs = systemClock.monotonicMs();
+    for (let nowMs = askedMs; nowMs < askedMs + HANDOVER_DELAY_MS; nowMs = systemClock.monotonicMs()) {
+      if ((this.#s3?.oldestWriteMs ?? Infinity) > Math.max(askedMs, nowMs - SLOW_WRITE_MS)) return;
+      await systemClock.sleep(HANDOVER_POLL_MS);
+    }
+  }
+
+  /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */
+  async drain(): Promise<void> {
+    await this.#s3?.close();
+    await this.#files?.close();
+    this.#stopPolling?.();
+    await this.#calls?.close();
+    this.#caller.close();
+    this.#connections.close();
+  }
+
+  /** Answers a control request for the entire cluster. @param local answers it from this partition alone */
+  async control(request: ControlRequest, local: () => Promise<unknown>): Promise<unknown> {
+    const lists = request.verb === 'bucket-list' || request.verb === 'lifecycle-list';
+    if (!lists && !isAccountRequest(request) && bucketOfRequest(request) === undefined) return local();
+    const own = this.#options.leadership.partition;
+    // A bucket that is created in a partition other than 0, or for a directory, stays there.
+    const places = request.verb === 'bucket-create' && request.directory === undefined && own === 0;
+    const partition = (await partitionOfRequest(request, this.#map)) ?? (places ? await this.#emptiest() : own);
+    if (partition !== own) return this.#caller.call(partition, 'control', request, false);
+    if (request.verb === 'user-delete') await this.#checkOwnsNothing(request.name);
+    const answer = await this.#answerLocally(request, local);
+    if (lists) return this.#joinLists(request, answer);
+    if (request.verb !== 'user-show') return answer;
+    const details = answer as { readonly buckets: readonly string[] };
+    return { ...details, buckets: [...details.buckets, ...(await this.#bucketsOf(request.name))].sort() };
+  }
+
+  async #answerLocally({ verb }: ControlRequest, local: () => Promise<unknown>): Promise<unknown> {
+    await this.#copied?.refresh();
+    const answer = await this.#confirmed(local());
+    const located = (report: unknown): BucketReport => ({ ...(report as BucketReport), partition: this.#options.leadership.partition });
+    if (verb !== 'bucket-list') return verb.startsWith('bucket-') ? located(answer) : answer;
+    const { items, next } = answer as Page<BucketReport>;
+    return { items: items.map(located), next };
+  }
+
+  /** Returns the partition for a new bucket. Only partition 0 calls this. */
+  async #emptiest(): Promise<number> {
+    const { peers } = this.#options;
+    const taken = (await this.#map.readAll()).entries.map(partitionIn);
+    const candidates = [0, ...this.#others.filter((partition) => peers.view.leaderOf(partition) !== undefined)];
+    const counts = candidates.map((partition) => taken.filter((each) => each === partition).length);
+    return candidates[counts.indexOf(Math.min(...counts))] ?? 0;
+  }
+
+  async #joinLists(request: ControlRequest, own: unknown): Promise<unknown> {
+    const answers = [own, ...(await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'control', request))))];
+    if (request.verb !== 'bucket-list') return (answers as string[][]).flat().sort();
+    const pages = answers as Page<BucketReport>[];
+    const { items, next } = pageOf(
+      pages.flatMap((page) => page.items),
+      ({ bucket }) => bucket,
+      request.after,
+    );
+    return { items, next: next ?? (pages.some((page) => page.next !== null) ? items.at(-1)?.bucket : null) };
+  }
+
+  async #bucketsOf(user: string): Promise<string[]> {
+    return (await this.#otherBuckets()).flatMap(({ name, owner }) => (owner === user ? [name] : []));
+  }
+
+  async #checkOwnsNothing(user: string): Promise<void> {
+    const [first, ...rest] = user === '' ? [] : await this.#bucketsOf(user);
+    if (first === undefined) return;
+    throw new OperatingError('EBUSY', `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`, {
+      hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
+    });
+  }
+
+  async #prepare(bucket: string): Promise<void> {
+    const partition = await this.#partitionElsewhere(bucket);
+    if (partition !== undefined) throw new Misdirected(bucket, partition);
+    await this.#copied?.refresh();
+  }
+
+  async #partitionElsewhere(bucket: string): Promise<number | undefined> {
+    if (must(this.#parts, 'the pool is open').store.buckets.get(bucket) !== undefined) return undefined;
+    const partition = await this.#map.lookUp(bucket);
+    return partition === this.#options.leadership.partition ? undefined : partition;
+  }
+
+  /** A commit is visible before it is in etcd, and another leader may have taken over. */
+  async #confirm(): Promise<void> {
+    await Promise.all([must(this.#parts, 'the pool is open').durable(), this.#options.leadership.confirm()]);
+  }
+
+  /** An error reveals as much of the partition's state as a result does. */
+  #confirmed<T>(answer: Promise<T>): Promise<T> {
+    return answer.finally(() => this.#confirm());
+  }
+
+  async #otherBuckets(): Promise<BucketSummary[]> {
+    return (await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))).flat();
+  }
+
+  async #source(name: string): ReturnType<OtherPartitions['source']> {
+    const caller = this.#caller;
+    const partition = await this.#partitionElsewhere(name);
+    const bucket = partition === undefined ? undefined : await caller.call(partition, 'bucket', name);
+    if (partition === undefined || bucket === undefined) return undefined;
+    const source: SourceMethods = {
+      head: (wanted) => caller.call(partition, 'head', wanted),
+      marker: (wanted) => caller.call(partition, 'marker', wanted),
+      open: (wanted) => caller.call(partition, 'open', wanted),
+      parts: (wanted) => caller.call(partition, 'parts', wanted),
+      read: (wanted) => caller.call(partition, 'read', wanted),
+    };
+    return { bucket, store: remoteSource(source, this.#copies) };
+  }
+
+  #methods({ store, control }: Parts): Methods {
+    const source = sourceMethods(store);
+    const summaries = (): BucketSummary[] =>
+      store.buckets.all().map(({ name, owner, createdSeconds }) => ({ name, owner, createdSeconds }));
+    return {
+      // What `open` has confirmed does not change, so its parts and ranges need no confirmation.
+      ...source,
+      head: (name) => this.#confirmed(source.head(name)),
+      marker: (name) => this.#confirmed(source.marker(name)),
+      open: (name) => this.#confirmed(source.open(name)),
+      accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
+      buckets: () => this.#confirmed(Promise.resolve(summaries())),
+      bucket: (name) => this.#confirmed(Promise.resolve(store.buckets.get(name))),
+      control: (request) => this.#answerLocally(request, () => control(request)),
+    };
+  }
+}

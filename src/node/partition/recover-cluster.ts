@@ -1,0 +1,176 @@
+/**
+ * Restores a cluster whose etcd is lost or was rolled back, for `ostraka recover`. The configuration is removed first and written last, so
+ * no node can start in between.
+ */
+import { Buffer } from 'node:buffer';
+import { must } from '../../base/assert.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { isErrno, OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
+import { BUCKETS_PREFIX, CONFIG_KEY, ROLLBACK_KEY } from '../../cluster/api/keys.js';
+import { partitionName } from '../../cluster/api/partition-name.js';
+import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
+import { forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
+import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';
+import { BucketMap } from '../../cluster/partitions/bucket-map.js';
+import { createConfig } from '../../cluster/registry/changes.js';
+import { findRegistry } from '../../cluster/registry/registry.js';
+import { connectS3 } from '../../disk/s3/connect.js';
+import type { Folders } from '../../config/folders.js';
+import { findDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import type { RecoveryOptions } from '../../pool/offline/recover-pool.js';
+import { partitionAddress, unpublished } from './create-partition.js';
+import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery, type RolledBackLog } from './index-source.js';
+import { takeLocalLock } from './local-lock.js';
+import { partitionKeys } from './partition-keys.js';
+import { recoverPartition, type RecoveredPartition } from './recover-partition.js';
+import { saveReplica } from './save-replica.js';
+import { surveyPartition, type SurveyedPartition } from './survey-stores.js';
+
+/** A restored etcd revives the leases in its snapshot, and expires them this much later than their time to live. */
+const LEASE_MARGIN_MS = 5000;
+const NODES_POLL_MS = 250;
+
+export interface ClusterRecoveryOptions extends Pick<RecoveryOptions, 'progress'> {
+  readonly folders: Folders;
+  readonly name: string;
+  /** The etcd that is to hold the cluster. */
+  readonly kv: KeyValueStore;
+  /** Stores as they were given to `cluster init`. They are searched besides those that this machine's definitions name. */
+  readonly disks: readonly string[];
+  /** Returns the keys of partition 0. It is called only for an encrypted cluster. */
+  readonly unlock: (definition: PoolDefinition, lists: readonly KeySlotList[]) => Promise<PoolKeys | undefined>;
+  readonly log: Log;
+  /** The default connects to S3. */
+  readonly connect?: ConnectStore | undefined;
+}
+
+export interface PartitionPlan {
+  readonly recovery: PartitionRecovery;
+  readonly source: IndexSource;
+  /** etcd still has the cluster, in an older state. */
+  readonly rolledBack: boolean;
+}
+
+export interface RecoveredCluster {
+  readonly partitions: readonly RecoveredPartition[];
+  /** The buckets that a partition has although S3 reaches the one of that name in another partition. */
+  readonly shadowed: readonly { readonly bucket: string; readonly partition: number }[];
+}
+
+async function survey(
+  { folders, name, disks, connect = connectS3 }: ClusterRecoveryOptions,
+  partition: number,
+): Promise<SurveyedPartition> {
+  const known = await findDefinition(folders, partitionName(name, partition));
+  const defined = known?.cluster === undefined ? [] : known.members.filter(({ role }) => role === 'data').map(({ directory }) => directory);
+  const found = await surveyPartition(connect, [...defined, ...disks.map((address) => partitionAddress(address, partition, 1))]);
+  const { poolId, name: pool } = found.definition;
+  if (found.place.cluster !== name || found.place.partition !== partition)
+    throw new OperatingError('EINVAL', `the stores hold pool "${pool}" of cluster "${found.place.cluster}", not of "${name}"`);
+  if (known !== undefined && known.poolId !== poolId)
+    throw new OperatingError('EEXIST', `this machine has another pool named "${pool}" than the stores`);
+  return found;
+}
+
+/** Returns what etcd has of a partition's log, and whether the stores or this machine know a point that it lacks. */
+async function examineLog(
+  options: ClusterRecoveryOptions,
+  found: SurveyedPartition,
+): Promise<(RolledBackLog & { lacks: boolean }) | undefined> {
+  const { kv } = options;
+  const { partition } = found.place;
+  const reached = await reachedPoint({ ...options, found });
+  const state = await readLog({ kv, partition, poolId: found.definition.poolId }).catch((thrown: unknown) => {
+    if (!isErrno(thrown, 'ENOENT')) throw thrown;
+  });
+  if (state === undefined) return undefined;
+  const lacks = reached !== undefined && lacksPoint(state, reached);
+  const noted = !(await kv.transact([{ key: forkedKey(partition), createRevision: 0 }], [])).succeeded;
+  return { head: logPoint(state.head.point), lacks, forked: noted || (lacks && hasForked(state, reached)) };
+}
+
+/**
+ * Finds and verifies the newest index of each partition. It changes nothing, except that this machine's replicas may catch up with etcd.
+ * @throws OperatingError EALREADY if etcd has the cluster and was not rolled back; the errors of `surveyPartition` and `chooseSource`
+ */
+export async function planClusterRecovery(options: ClusterRecoveryOptions): Promise<PartitionPlan[]> {
+  const { folders, name, kv, log, progress, connect = connectS3 } = options;
+  const registry = await findRegistry(kv);
+  progress('Looking for checkpoints in the stores…');
+  const first = await survey(options, 0);
+  const surveyed = [first];
+  while (surveyed.length < first.place.partitions) surveyed.push(await survey(options, surveyed.length));
+  const logs = registry === undefined ? [] : await Promise.all(surveyed.map((found) => examineLog(options, found)));
+  if (registry !== undefined && registry.rollback === undefined && !logs.some((each) => each?.lacks === true))
+    throw new OperatingError('EALREADY', `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`, {
+      hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
+    });
+  const known = await findDefinition(folders, name);
+  const encryption = known?.encryption ?? first.definition.encryption;
+  const lists = first.superblocks.flatMap(({ keySlots }) => keySlots ?? []);
+  const clusterKeys = await options.unlock({ ...first.definition, encryption }, lists);
+  const plans: PartitionPlan[] = [];
+  for (const [partition, found] of surveyed.entries()) {
+    progress(`Verifying the index of partition ${partition}…`);
+    const recovery = { folders, kv, log, progress, connect, found, keys: partitionKeys(clusterKeys, partition) };
+    plans.push({ recovery, source: await chooseSource(recovery, logs[partition]), rolledBack: registry !== undefined });
+  }
+  return plans;
+}
+
+/** @throws OperatingError EBUSY if a node is running */
+async function awaitStoppedNodes({ kv, found, progress }: PartitionRecovery): Promise<void> {
+  const { cluster, leaseSeconds } = found.place;
+  progress('Checking that all nodes have stopped…');
+  for (const endMs = systemClock.monotonicMs() + leaseSeconds * 1000 + LEASE_MARGIN_MS; ; await systemClock.sleep(NODES_POLL_MS)) {
+    const running = [...((await findRegistry(kv))?.alive.keys() ?? [])];
+    if (running.length === 0) return;
+    if (systemClock.monotonicMs() > endMs)
+      throw new OperatingError('EBUSY', `nodes of cluster "${cluster}" are running`, {
+        hint: `Run "ostraka stop ${cluster}" on these nodes: ${running.join(', ')}`,
+      });
+  }
+}
+
+/** Withdraws a cluster that was rolled back from etcd, once the stores have all that etcd has of its index. Its nodes and settings stay. */
+async function unpublish(plans: readonly PartitionPlan[], first: PartitionRecovery): Promise<void> {
+  await awaitStoppedNodes(first);
+  for (const { recovery, source } of plans) {
+    if (source.kind !== 'etcd') continue;
+    const { definition } = recovery.found;
+    const lock = await takeLocalLock(recovery.folders, definition.name, 'replica');
+    await saveReplica({ ...recovery, definition }).finally(() => lock.close());
+  }
+  await first.kv.transact([], [{ delete: CONFIG_KEY }, { delete: ROLLBACK_KEY }]);
+}
+
+/** Carries out the plan. After a failure, the whole recovery can be repeated. */
+export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<RecoveredCluster> {
+  const first = must(plans[0], 'a cluster has a partition');
+  const { kv, keys, found, progress } = first.recovery;
+  if (first.rolledBack) await unpublish(plans, first.recovery);
+  const { cluster: name, partitions: count, leaseSeconds } = found.place;
+  const write = unpublished({ kv, name });
+  const map = new BucketMap({ kv, partitions: count, masterKey: keys?.exportMaster() });
+  await write([{ delete: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
+  const partitions: RecoveredPartition[] = [];
+  const shadowed: { bucket: string; partition: number }[] = [];
+  for (const [partition, { recovery, source }] of plans.entries()) {
+    progress(`Restoring partition ${partition}…`);
+    const recovered = await recoverPartition(recovery, source);
+    partitions.push(recovered);
+    for (const bucket of recovered.buckets) {
+      const key = map.keyOf(bucket);
+      if (key === undefined) continue;
+      // The indexes are of different times, so a bucket that was deleted and created again can be in two of them.
+      const { succeeded } = await write([{ put: key, value: Buffer.from(String(partition)) }], [{ key, createRevision: 0 }]);
+      if (!succeeded) shadowed.push({ bucket, partition });
+    }
+  }
+  await createConfig(kv, { name, partitions: count, leaseSeconds, encrypted: keys !== undefined }, systemRandom);
+  return { partitions, shadowed };
+}

@@ -1,0 +1,152 @@
+/**
+ * Everything that a pool needs from the outside: clock, randomness, disks, stripe I/O, replicas, journal and process identity. `openPool`
+ * gets these only from here, so the same code runs on a real machine (`nativeEnvironment`) and in a seeded simulation (test/simulation).
+ */
+import { mkdir, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { systemClock, systemRandom, type Clock, type Random } from '../base/async/clock.js';
+import type { PoolKeys } from '../base/crypto/pool-keys.js';
+import { ignoreFailure } from '../base/errors.js';
+import type { DiskNumber } from '../base/data/ids.js';
+import { KiB } from '../base/limits.js';
+import type { Log } from '../base/log.js';
+import type { DiskOpener } from '../disk/identity/disk-opener.js';
+import { NativeStripeIo } from '../disk/device/native-stripe.js';
+import { MixedStripeIo } from '../disk/object/mixed-stripe.js';
+import { placeOpener } from '../disk/places.js';
+import type { StripeIo } from '../disk/device/stripe.js';
+import { createIndexStore } from '../index/log-index.js';
+import type { ReadableReplica } from '../index/kv/readable-replica.js';
+import { ReplicaThreads } from '../index/sqlite/replica-threads.js';
+import { SqliteReplicaStore } from '../index/sqlite/sqlite-durable.js';
+import { currentBootId, openWorkingReplica } from '../index/sqlite/sqlite-working.js';
+import { createNamespace } from '../namespace/pool-namespace.js';
+import { openSharedJournal } from '../quorum/files/journal.js';
+import { openQuorumLog } from '../quorum/open.js';
+import type { Journal, OpenQuorumLog } from '../quorum/api/quorum-log.js';
+import type { ReplicaStore } from '../quorum/api/state-machine.js';
+import { threadedCodec, type ChunkCodec } from '../storage/codec/chunk-codec.js';
+import { createStorage } from '../storage/create-storage.js';
+import { refuseDestroyed } from '../config/destroy-record.js';
+import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
+import { changeDefinition, type PoolDefinition } from '../config/pool-definition.js';
+import { adoptSharedPath } from '../config/shared-files.js';
+import { JOURNAL_BYTES } from './limits.js';
+import { PlannedOutages } from './members/planned-outages.js';
+
+/** The size of the journal's header, which precedes its ring buffer (src/quorum/README.md). */
+const JOURNAL_HEADER_BYTES = 4 * KiB;
+
+/** The identity of a process. */
+export interface Owner {
+  readonly uid: number;
+  readonly gid: number;
+  readonly pid: number;
+}
+
+export interface PoolEnvironment {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** The keys of an encrypted pool. Every layer that stores data receives them from here (I13). */
+  readonly keys?: PoolKeys | undefined;
+  /** Opens the directories of disks. */
+  readonly opener: DiskOpener;
+  readonly stripeIo: StripeIo;
+  /** Compresses and encrypts blobs. The default works without threads. */
+  readonly chunkCodec?: ChunkCodec;
+  /** Opens the voters' durable replicas. */
+  readonly replicas: ReplicaStore;
+  /** The user who first mounts a pool becomes the owner of its root directory. */
+  readonly owner: Owner;
+  /** Opens the working replica as the last process left it. After a reboot it has no log point, and must be rebuilt. */
+  openWorkingReplica(): Promise<ReadableReplica>;
+  /** Opens the journal. Its `recover` returns the entries that an earlier process left since the last reboot. */
+  openJournal(): Promise<Journal>;
+  /** Creates an empty directory for an extra witness. Undefined if there is no place for one. */
+  readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
+  /** Frees the journal's memory. Call it after the journal is closed and all its entries are on the disks. */
+  removeJournal(): Promise<void>;
+  /** Changes the pool's definition on this machine. A simulated pool has no such file. */
+  readonly changeDefinition?: (change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>;
+  /**
+   * Returns the disks that the operator took offline. It is called before any disk is touched. A simulated pool has none.
+   * @throws OperatingError ENXIO if the pool is partly destroyed
+   */
+  readonly loadOutages?: () => Promise<PlannedOutages>;
+  /** Lets the simulation wrap or shrink layers. Each defaults to the real one. */
+  readonly layers?: Partial<Layers>;
+}
+
+/** The functions that create the layers of a pool. */
+export interface Layers {
+  readonly openQuorumLog: OpenQuorumLog;
+  readonly createIndexStore: typeof createIndexStore;
+  readonly createStorage: typeof createStorage;
+  readonly createNamespace: typeof createNamespace;
+}
+
+/** Returns the environment's layers, with the defaults filled in. */
+export function layersOf({ layers }: PoolEnvironment): Layers {
+  return { openQuorumLog, createIndexStore, createStorage, createNamespace, ...layers };
+}
+
+/** The part of the environment that creating a pool needs. */
+export type CreationEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'keys' | 'opener' | 'replicas'>;
+
+/** Returns the real environment for creating a pool. */
+export function creationEnvironment(log: Log, keys?: PoolKeys): CreationEnvironment {
+  return {
+    clock: systemClock,
+    random: systemRandom,
+    keys,
+    opener: placeOpener(),
+    replicas: new SqliteReplicaStore({ clock: systemClock, log, threads: new ReplicaThreads(systemClock, keys) }),
+  };
+}
+
+export interface NativeOptions {
+  /** Required for an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
+  /** Called if the working replica fails. The next process builds a new one. */
+  readonly workingFailed?: (() => void) | undefined;
+}
+
+/** Returns the real environment for a pool. */
+export function nativeEnvironment(folders: Folders, definition: PoolDefinition, log: Log, options: NativeOptions = {}): PoolEnvironment {
+  const { keys, workingFailed } = options;
+  const { name, poolId, code } = definition;
+  const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
+  return {
+    ...creationEnvironment(log, keys),
+    stripeIo: new MixedStripeIo(new NativeStripeIo(code)),
+    chunkCodec: threadedCodec,
+    owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
+    changeDefinition: (change) => changeDefinition(folders, name, change),
+    async loadOutages() {
+      await refuseDestroyed(folders, definition);
+      return PlannedOutages.load(folders, definition);
+    },
+    async makeWitness(number) {
+      // An earlier pool of this name may have left one with this number.
+      const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;
+      await mkdir(directory, { recursive: true, mode: 0o700 });
+      return directory;
+    },
+    async openWorkingReplica() {
+      await ensureFolder(folders.state, false);
+      const directory = join(poolPaths(folders, name).working, poolId);
+      return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed: workingFailed });
+    },
+    async openJournal() {
+      // A daemon of another version may have left a journal of another size, whose entries must be kept.
+      const path = await journalPath();
+      const found = await stat(path).catch(ignoreFailure);
+      const foundBytes = (found?.size ?? 0) - JOURNAL_HEADER_BYTES;
+      const bytes = foundBytes > 0 && Number.isInteger(Math.log2(foundBytes)) ? foundBytes : JOURNAL_BYTES;
+      return openSharedJournal({ path, poolId, bootId: await currentBootId(), bytes });
+    },
+    async removeJournal() {
+      await rm(await journalPath(), { force: true });
+    },
+  };
+}

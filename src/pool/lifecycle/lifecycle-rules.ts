@@ -1,0 +1,60 @@
+/** Changes and applies the lifecycle rules of a bucket for the operator and the scheduler. It is loaded only when a pass needs it. */
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { configurationOf, parseConfiguration, validConfiguration, type Configuration } from '../../frontend/s3/lifecycle/configuration.js';
+import { passStep, START, type Action, type Cursor, type Pass } from '../../frontend/s3/lifecycle/pass.js';
+import { uploadIdText } from '../../frontend/s3/operations/uploads.js';
+import { shownVersion } from '../../frontend/s3/versions/naming.js';
+import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+import type { LifecycleAction, LifecycleStep } from './lifecycle-report.js';
+
+export interface RuleChange {
+  readonly document?: string | undefined;
+  readonly merge?: boolean | undefined;
+  readonly remove?: string | undefined;
+}
+
+/** @throws OperatingError EIO */
+export function storedConfiguration(bucket: Bucket): Configuration | undefined {
+  try {
+    return configurationOf(bucket);
+  } catch (error) {
+    throw new OperatingError('EIO', `the stored lifecycle rules cannot be read. ${asOperatingError(error).message}`, {
+      hint: 'Replace them with "ostraka lifecycle set --file", or remove them with "ostraka lifecycle remove --all".',
+    });
+  }
+}
+
+/** Returns the configuration after a change, or undefined if no rule is left. @throws OperatingError EINVAL, ENOENT */
+export function changedConfiguration(
+  store: ObjectStore,
+  bucket: Bucket,
+  { document, merge, remove }: RuleChange,
+): Configuration | undefined {
+  const given = document === undefined ? undefined : parseConfiguration(document, store.classes.names());
+  if (merge !== true && remove === undefined) return given;
+  const old = storedConfiguration(bucket);
+  const rules = new Map([...(old?.Rules ?? []), ...(given?.Rules ?? [])].map((rule) => [rule.ID, rule]));
+  if (remove !== undefined && !rules.delete(remove))
+    throw new OperatingError('ENOENT', `the bucket has no rule "${remove}"`, { hint: '"ostraka lifecycle show" lists the rules.' });
+  return rules.size === 0 ? undefined : validConfiguration({ ...old, Rules: [...rules.values()] });
+}
+
+function reportOf(bucket: Bucket, { action, key, id, size, due, error }: Action): LifecycleAction {
+  const shown = action === 'abort' ? uploadIdText(id) : (shownVersion(bucket, id) ?? null);
+  const outcome = { rule: due.rule, storage_class: due.storageClass ?? null, error: error?.message ?? null };
+  return { bucket: bucket.name, action, key, id: shown, size, ...outcome };
+}
+
+/** Takes one step of a pass, by default the first. */
+export async function applyRules(
+  store: ObjectStore,
+  bucket: Bucket,
+  { nowMs, uploadExpiryDays, dryRun }: Pick<Pass, 'nowMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
+  cursor: Cursor = START,
+): Promise<LifecycleStep> {
+  const rules = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
+  if (rules === undefined && uploadExpiryDays === 0) return { actions: [], examined: 0, done: true };
+  const pass = { store, bucket, configuration: rules ?? { Rules: [] }, uploadExpiryDays, nowMs, dryRun: dryRun !== undefined };
+  const { actions, examined, next } = await passStep(pass, cursor);
+  return { actions: actions.map((action) => reportOf(bucket, action)), examined, next, done: next === undefined };
+}

@@ -1,0 +1,201 @@
+/**
+ * Applies each bucket's lifecycle rules once for each day in UTC, and again when they change. The same pass expires idle uploads. The
+ * service also answers `ostraka lifecycle`. The buckets take their steps in rotation, so that a large one delays no other.
+ * Progress is kept only in memory: a new daemon starts again.
+ */
+import { DAY_MS } from '../../base/limits.js';
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { LIFECYCLE_SETTING } from '../../frontend/s3/api/lifecycle.js';
+import type { Activity } from '../../namespace/api/activity.js';
+import { toMs } from '../../namespace/api/locks.js';
+import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+import { bucketNamed } from './bucket-names.js';
+import { addStep, noTotals } from './lifecycle-report.js';
+import { ClockWatch } from './clock-watch.js';
+import type * as rules from './lifecycle-rules.js';
+import type { LifecycleAction, LifecycleReport, LifecycleRequest, LifecycleStep, LifecycleTotals } from './lifecycle-report.js';
+
+/** The clock is polled, because a timer would miss its jumps and a suspended machine. This is also the time to take back a wrong rule. */
+const POLL_MS = 60_000;
+/** A pass in which something failed is repeated after this time. */
+export const RETRY_MS = 3_600_000;
+/** While clients use the pool, a pass pauses for this multiple of each step's time, but at most PAUSE_MS_MAX. */
+const BUSY_PAUSE_FACTOR = 4;
+const PAUSE_MS_MAX = 500;
+
+export interface LifecycleOptions {
+  readonly store: ObjectStore;
+  readonly activity: Pick<Activity, 'lastMs' | 'inFlight'>;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Returns the pool's setting `upload-expiry`, or 0. */
+  readonly uploadExpiryDays: () => number;
+  /** Receives each action for the audit log. */
+  readonly record: (action: LifecycleAction) => void;
+}
+
+interface Progress {
+  /** The bucket's directory, its rules and the pool's setting. Another value needs a new pass. */
+  readonly subject: string;
+  readonly startedMs: number;
+  readonly totals: LifecycleTotals;
+  next: LifecycleStep['next'];
+  endedMs: number | undefined;
+  failure: OperatingError | undefined;
+}
+
+const loadRules = (): Promise<typeof rules> => import('./lifecycle-rules.js');
+
+export class LifecycleService {
+  readonly #options: LifecycleOptions;
+  /** Steps and changes of rules exclude each other, so no step acts on rules that a command has already replaced. */
+  readonly #lock = new Mutex();
+  readonly #clockWatch: ClockWatch;
+  readonly #passes = new Map<string, Progress>();
+  readonly #lastPasses = new Map<string, Progress>();
+  /** Why the last round could not find the buckets with old uploads. */
+  #scanFailure: OperatingError | undefined;
+  /** Why the passes that are due have to wait. */
+  #clockDoubt: OperatingError | undefined;
+  #cancel: Cancel | undefined;
+  /** Changes when the service is started or stopped, which ends a round. */
+  #run = 0;
+
+  constructor(options: LifecycleOptions) {
+    this.#options = options;
+    this.#clockWatch = new ClockWatch(options.clock);
+  }
+
+  /** The first error in the last pass over any bucket. */
+  get failure(): OperatingError | undefined {
+    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? this.#scanFailure ?? this.#clockDoubt;
+  }
+
+  start(): void {
+    this.#cancel ??= repeatEvery(this.#options.clock, POLL_MS, () => this.round());
+  }
+
+  /** Waits for the step in progress. The service can be started again. */
+  async stop(): Promise<void> {
+    this.#run++;
+    this.#cancel?.();
+    this.#cancel = undefined;
+    await this.#lock.idle();
+  }
+
+  #withRules(): string[] {
+    return this.#options.store.buckets.all().flatMap(({ name, settings }) => (settings.has(LIFECYCLE_SETTING) ? name : []));
+  }
+
+  /** Returns the buckets that have rules, or an upload that was started before `cutoffMs` and can expire. */
+  async #withWork(cutoffMs: number): Promise<string[]> {
+    const { store, uploadExpiryDays } = this.#options;
+    const uploads = uploadExpiryDays() > 0 ? await store.uploads.totals() : undefined;
+    const hasWork = ({ settings, directory }: Bucket): boolean =>
+      settings.has(LIFECYCLE_SETTING) || (uploads?.get(directory)?.oldestMs ?? Infinity) < cutoffMs;
+    return store.buckets.all().flatMap((bucket) => (hasWork(bucket) ? bucket.name : []));
+  }
+
+  /** Completes the passes that are due. */
+  async round(): Promise<void> {
+    const { clock, activity, uploadExpiryDays } = this.#options;
+    const run = this.#run;
+    // The watch follows the clock in every round, but a leap is only reported if it holds up a pass.
+    if (this.#clockWatch.doubt() === undefined) this.#clockDoubt = undefined;
+    // The lock makes `stop` wait for the scan.
+    let names = await this.#lock.enqueue(async () => {
+      try {
+        const due = await this.#withWork(toMs(clock.now()) - uploadExpiryDays() * DAY_MS);
+        this.#scanFailure = undefined;
+        return due;
+      } catch (error) {
+        this.#scanFailure = asOperatingError(error);
+        return this.#withRules();
+      }
+    });
+    for (const passes of [this.#passes, this.#lastPasses]) for (const name of passes.keys()) if (!names.includes(name)) passes.delete(name);
+    while (names.length > 0) {
+      const unfinished: string[] = [];
+      for (const name of names) {
+        if (this.#run !== run) return;
+        const startMs = clock.monotonicMs();
+        if (!(await this.#lock.enqueue(() => this.#advance(name)))) continue;
+        unfinished.push(name);
+        // The step's own transactions have ended, so activity from here on is that of clients.
+        const endMs = clock.monotonicMs();
+        await clock.yield();
+        if (activity.inFlight > 0 || activity.lastMs > endMs)
+          await clock.sleep(Math.min(PAUSE_MS_MAX, BUSY_PAUSE_FACTOR * (endMs - startMs)));
+      }
+      names = unfinished;
+    }
+  }
+
+  /** Takes a step if the bucket needs one. Returns true if more follow. */
+  async #advance(name: string): Promise<boolean> {
+    const { store, clock, log, uploadExpiryDays } = this.#options;
+    const bucket = store.buckets.get(name);
+    this.#clockDoubt = this.#clockWatch.doubt();
+    if (bucket === undefined || this.#clockDoubt !== undefined) return false;
+    const nowMs = toMs(clock.now());
+    const subject = `${bucket.directory} ${uploadExpiryDays()} ${bucket.settings.get(LIFECYCLE_SETTING) ?? ''}`;
+    let pass = this.#passes.get(name);
+    if (pass?.subject !== subject || isOutdated(pass, nowMs)) {
+      pass = { subject, totals: noTotals(), startedMs: nowMs, next: undefined, endedMs: undefined, failure: undefined };
+      this.#passes.set(name, pass);
+    }
+    if (pass.endedMs !== undefined) return false;
+    try {
+      const step = await this.#step(bucket, undefined, pass.next);
+      addStep(pass.totals, step);
+      const error = step.actions.find((action) => action.error !== null)?.error;
+      if (typeof error === 'string') pass.failure ??= new OperatingError('EIO', error);
+      pass.next = step.next;
+      if (!step.done) return true;
+    } catch (error) {
+      pass.failure ??= asOperatingError(error);
+    }
+    pass.endedMs = toMs(clock.now());
+    this.#lastPasses.set(name, pass);
+    const fields = { directory: bucket.directory, ...pass.totals, code: pass.failure?.code };
+    log(pass.failure === undefined ? 'info' : 'error', `a lifecycle pass has ${pass.failure === undefined ? 'ended' : 'failed'}`, fields);
+    return false;
+  }
+
+  async #step(bucket: Bucket, dryRun: DryRun, cursor: LifecycleStep['next']): Promise<LifecycleStep> {
+    const { store, clock, record } = this.#options;
+    const pass = { nowMs: dryRun?.atMs ?? toMs(clock.now()), uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
+    const step = await (await loadRules()).applyRules(store, bucket, pass, cursor);
+    if (dryRun === undefined) for (const action of step.actions) record(action);
+    return step;
+  }
+
+  async handle(request: LifecycleRequest): Promise<LifecycleReport | LifecycleStep | string[]> {
+    if (request.verb === 'lifecycle-list') return request.withUploads === true ? this.#withWork(Infinity) : this.#withRules();
+    const { store } = this.#options;
+    const { changedConfiguration, storedConfiguration } = await loadRules();
+    return this.#lock.enqueue(async () => {
+      const bucket = bucketNamed(store, request.bucket);
+      if (request.verb === 'lifecycle-run') return this.#step(bucket, request.dryRun, undefined);
+      if (request.verb === 'lifecycle-step') return this.#step(bucket, request.dryRun, request.next);
+      const configuration = request.verb === 'lifecycle-set' ? changedConfiguration(store, bucket, request) : storedConfiguration(bucket);
+      if (request.verb === 'lifecycle-set')
+        await store.buckets.configure(bucket, LIFECYCLE_SETTING, configuration && JSON.stringify(configuration));
+      const { totals, endedMs } = this.#lastPasses.get(bucket.name) ?? {};
+      const last = totals && endedMs !== undefined ? { ...totals, ended_at: Math.floor(endedMs / 1000) } : null;
+      return { bucket: bucket.name, rules: configuration?.Rules ?? [], last_pass: last };
+    });
+  }
+}
+
+type DryRun = Extract<LifecycleRequest, { verb: 'lifecycle-run' }>['dryRun'];
+
+/** A pass that takes longer than a day is completed first, or it would never reach the last keys. */
+function isOutdated({ startedMs, endedMs, failure }: Progress, nowMs: number): boolean {
+  if (endedMs === undefined) return false;
+  return Math.floor(nowMs / DAY_MS) !== Math.floor(startedMs / DAY_MS) || (failure !== undefined && nowMs - endedMs >= RETRY_MS);
+}

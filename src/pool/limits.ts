@@ -1,0 +1,44 @@
+/** The limits of an open pool and its jobs, each with the reason for its size. */
+import { MiB } from '../base/limits.js';
+
+/** The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory. */
+export const JOURNAL_BYTES = 4 * MiB;
+
+/** The most job kinds whose rows are loaded from the index. About half as many exist. */
+export const JOB_KINDS_MAX = 16;
+
+/** The number of finished runs kept for each kind of job: most of a year of monthly scrubs. */
+export const JOB_RUNS_KEPT = 10;
+
+/** How often a job's position is saved, as one small row. A crash repeats at most this much work. */
+export const JOB_SAVE_INTERVAL_MS = 5000;
+
+/** A status request recounts the shards on each disk only if the last count is at least this old. */
+export const DISK_CONTENTS_AGE_MS = 2_000;
+
+/** The largest share of the time that counting shards may take. A pass over all blobs of a large pool takes seconds. */
+export const DISK_CONTENTS_SHARE = 0.02;
+
+/** How long a status request waits for a count of shards before it uses the previous one. */
+export const DISK_CONTENTS_WAIT_MS = 3_000;
+
+/** How often to retry a membership change that had to wait, because voters were missing or a failed disk still had shards. */
+export const MEMBERS_RETRY_MS = 30_000;
+
+/** How often the daemon checks whether an index backup is due. */
+export const BACKUP_POLL_MS = 600_000;
+
+/** How often it checks whether moves of data call for an earlier one. */
+export const RENEWAL_POLL_MS = 5000;
+
+/** Blobs are kept for an index backup for this long, or until they take this share of the free space. A new backup then releases them. */
+export const KEPT_BLOBS_MS = 3_600_000;
+export const KEPT_FREE_SHARE = 0.25;
+
+/** After such a backup, the next waits for this long, and for this multiple of its duration. Only a write that needs the space does not. */
+export const RENEWAL_PAUSE_MS = 30_000;
+export const RENEWAL_PAUSE_FACTOR = 20;
+
+/** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
+export const CONVERT_RETRY_SECONDS = 600;
+export const CONVERT_CANCELLED_SECONDS = 24 * 3600;

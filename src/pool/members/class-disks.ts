@@ -1,0 +1,87 @@
+/** Decides whether the disks of a pool can hold its storage classes. These are pure functions. */
+import type { DiskNumber } from '../../base/data/ids.js';
+import { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import { formatCode } from '../../base/values/code.js';
+import type { Member } from '../../disk/identity/membership.js';
+import type { ClassRow } from '../../index/schema/class-rows.js';
+import { checkCode } from '../../config/code.js';
+
+/** What a class needs of the disks. */
+export type ClassNeed = Pick<ClassRow, 'name' | 'k' | 'm' | 'group'>;
+
+/** The classes of a pool and the groups of its disks, as they are or as they would be after a change. */
+export interface Grouping {
+  all(): readonly ClassNeed[];
+  groupOf(disk: DiskNumber): string;
+}
+
+/** Returns the group that a user has named, or an empty string for none. @throws OperatingError EINVAL */
+export function parseGroup(text: string): string {
+  if (['', 'all', 'none'].includes(text.toLowerCase())) return '';
+  if (/^[A-Za-z0-9][\w.-]{0,31}$/.test(text)) return text;
+  throw new OperatingError('EINVAL', `"${text}" is not a valid name for a group of disks`, {
+    hint: 'Use at most 32 letters, digits, dots, dashes and underscores, such as hdd.',
+  });
+}
+
+/** Returns true if the class may use the disk. */
+export function usesDisk(grouping: Pick<Grouping, 'groupOf'>, { group }: ClassNeed, disk: DiskNumber): boolean {
+  return group === '' || grouping.groupOf(disk) === group;
+}
+
+/** Returns the disks that take the new blobs of a class, online or not. */
+export function disksOfClass(grouping: Pick<Grouping, 'groupOf'>, need: ClassNeed, members: readonly Member[]): Member[] {
+  return members.filter(({ role, state, number }) => role === 'data' && state === 'active' && usesDisk(grouping, need, number));
+}
+
+/** Names a class in a message. A pool that has no others does not have to know the name STANDARD. */
+export function describeNeed(grouping: Grouping, need: ClassNeed): string {
+  if (need.group === '' && grouping.all().length === 1) return `code ${formatCode(need)}`;
+  return `the class ${need.name} (code ${formatCode(need)}${need.group === '' ? '' : `, group "${need.group}"`})`;
+}
+
+/** @throws OperatingError EINVAL unless the disks can hold every shard of the class, with at most m in any zone */
+export function checkDefinition(grouping: Grouping, need: ClassNeed, members: readonly Member[]): void {
+  const disks = disksOfClass(grouping, need, members);
+  const { k, m, group } = need;
+  if (disks.length < k + m)
+    throw new OperatingError(
+      'EINVAL',
+      `code ${formatCode(need)} needs ${plural(k + m, 'disk')}, and ${group === '' ? 'the pool' : `the group "${group}"`} has ${disks.length}`,
+      { hint: `Choose a smaller code, or ${group === '' ? 'add disks' : 'put disks into the group with "ostraka disk group"'}.` },
+    );
+  checkCode(
+    need,
+    disks.map(({ zone }) => zone),
+  );
+}
+
+/**
+ * Refuses a change that takes disks from a class and leaves it too few for its code.
+ * @throws OperatingError EINVAL
+ */
+export function refuseShortage(
+  grouping: Grouping,
+  members: readonly Member[],
+  after: { readonly members?: readonly Member[]; readonly groupOf?: Grouping['groupOf'] },
+  /** The disk that is to go. It counts as taken even if it takes no new blobs already. */
+  leaving?: DiskNumber,
+): void {
+  const groupOf = after.groupOf ?? ((disk: DiskNumber): string => grouping.groupOf(disk));
+  for (const need of grouping.all()) {
+    const left = disksOfClass({ groupOf }, need, after.members ?? members).length;
+    const loses = leaving === undefined ? left < disksOfClass(grouping, need, members).length : usesDisk(grouping, need, leaving);
+    if (!loses || left >= need.k + need.m) continue;
+    throw new OperatingError(
+      'EINVAL',
+      `${describeNeed(grouping, need)} needs ${plural(need.k + need.m, 'disk')}, and ${left} would be left`,
+      {
+        hint:
+          need.group === ''
+            ? 'Add a disk first, or replace this one: ostraka disk replace NAME OLD NEWDIR.'
+            : 'Add a disk to the group first, replace this one, or redefine the class.',
+      },
+    );
+  }
+}

@@ -1,0 +1,65 @@
+/** Identifies devices in an imitation of sysfs, and reads their SMART state from an imitation of smartctl. */
+import t from 'tap';
+import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { must } from '../../../src/base/assert.js';
+import { identifyDevice, remembering, withSmart } from '../../../src/monitoring/events/hardware.js';
+import { runHelper } from '../../../src/process/helper-program.js';
+import { writeScript } from '../alerts/rig.js';
+
+const root = await mkdtemp(join(tmpdir(), 'ostraka-test-'));
+t.teardown(() => rm(root, { recursive: true }));
+const at = async (path: string): Promise<string> => {
+  await mkdir(dirname(join(root, path)), { recursive: true });
+  return join(root, path);
+};
+const files = {
+  'block/sda/dev': '8:0\n',
+  'block/sda/sda1/partition': '1\n',
+  'block/sda/device/model': 'WDC WD40EFRX-68N\n',
+  'udev/b8:0': 'E:ID_MODEL=WDC_WD40EFRX-68N32N0\nE:ID_SERIAL_SHORT=WD-123\n',
+  'block/sdb/dev': '8:16\n',
+  'block/sdb/device/model': 'Odd\x1b[2J   \n',
+  'block/sdb/device/vpd_pg80': '\0\x80\0\x20  Z1X2',
+};
+const links = {
+  'dev/block/8:16': 'block/sdb',
+  'dev/block/253:0': 'block/dm-0',
+  'block/dm-0/slaves/sda1': 'block/sda/sda1',
+  'dev/block/9:0': 'block/md0',
+  'block/md0/slaves/sda1': 'block/sda/sda1',
+  'block/md0/slaves/sdb': 'block/sdb',
+};
+for (const [path, text] of Object.entries(files)) await writeFile(await at(path), text, 'latin1');
+for (const [path, target] of Object.entries(links)) await symlink(join(root, target), await at(path));
+const identify = (major: number, minor: number): ReturnType<typeof identifyDevice> =>
+  identifyDevice(String(major * 256 + minor), { sysfs: root, udev: join(root, 'udev') });
+const { signal } = new AbortController();
+process.env.PATH = `${root}:${process.env.PATH}`;
+
+t.test('a device is found through device-mapper and partitions, if there is only one', async (t) => {
+  t.has(await identify(253, 0), { device: '/dev/sda', model: 'WDC WD40EFRX-68N32N0', serial: 'WD-123', smart: null });
+  t.has(await identify(8, 16), { device: '/dev/sdb', model: 'Odd [2J', serial: 'Z1X2' });
+  t.equal(await identify(9, 0), undefined);
+  t.equal(await identify(8, 32), undefined);
+});
+
+t.test('the SMART state is kept while the device sleeps, and not for another device', async (t) => {
+  const answer = (json: string, status: number): Promise<string> =>
+    writeScript(join(root, 'smartctl'), `echo "$@" >${root}/arguments; echo '${json}'; exit ${status}`);
+  const found = must(await identify(253, 0), 'it exists');
+  await answer('{"model_name":"WD Red","smart_status":{"passed":false}}', 8);
+  const failing = await withSmart(found, signal);
+  t.has(failing, { model: 'WD Red', serial: 'WD-123', smart: 'failing' });
+  t.match(await readFile(join(root, 'arguments'), 'utf8'), /--nocheck=standby .*\/dev\/sda\n/);
+  for (const json of ['{"smartctl":{"exit_status":2}}', 'no JSON', '{"smart_status":7}']) {
+    await answer(json, 2);
+    t.same(await withSmart(remembering(found, failing), signal), failing, json);
+  }
+  t.equal(remembering({ ...found, identity: 'WD-456' }, failing).smart, null);
+});
+
+t.test('a program that hangs is given up', async (t) => {
+  await t.rejects(runHelper(['sleep', '600'], { timeoutMs: 50, signal }), { code: 'ETIMEDOUT' });
+});

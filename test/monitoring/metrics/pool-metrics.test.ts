@@ -1,0 +1,105 @@
+/** The cases of the metrics that a real pool cannot produce at will: a status that hangs or fails, SMART, and the passing of time. */
+import t from 'tap';
+import { systemClock, type Clock } from '../../../src/base/async/clock.js';
+import { noTraffic } from '../../../src/base/data/traffic.js';
+import { OperatingError } from '../../../src/base/errors.js';
+import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import { SAMPLE_INTERVAL_MS, SAMPLES_KEPT, STATUS_WAIT_MS } from '../../../src/monitoring/metrics/limits.js';
+import { PoolMetrics } from '../../../src/monitoring/metrics/pool-metrics.js';
+import { S3Meters } from '../../../src/monitoring/metrics/s3-meters.js';
+import type { MetricsSources } from '../../../src/monitoring/metrics/sources.js';
+import type { EndedRequest } from '../../../src/frontend/s3/api/audit.js';
+import { noRefusals } from '../../../src/frontend/s3/api/load.js';
+import { promtool, seriesOf } from './prometheus.js';
+
+const disk = { number: 1, path: '/a "b"\n\\c', role: 'data', state: 'online', errors: 0, hardware: { serial: 'X1', smart: 'failing' } };
+const GOOD = { health: 'good', problems: [], voters: [], disks: [disk], disks_may_fail: 2 } as unknown as StatusReport;
+
+function rig(status: () => Promise<StatusReport> = () => Promise.resolve(GOOD)) {
+  let nowMs = 0;
+  const timers = new Set<{ dueMs: number; action: () => void }>();
+  const clock: Clock = {
+    ...systemClock,
+    monotonicMs: () => nowMs,
+    now: () => ({ seconds: 1000 + Math.floor(nowMs / 1000), nanoseconds: 0 }),
+    after(delayMs, action) {
+      const timer = { dueMs: nowMs + delayMs, action };
+      timers.add(timer);
+      return () => void timers.delete(timer);
+    },
+  };
+  const advance = (ms: number): void => {
+    nowMs += ms;
+    for (const timer of [...timers]) if (timer.dueMs <= nowMs && timers.delete(timer)) timer.action();
+  };
+  const meters = new S3Meters();
+  const server = { load: { connections: 0, requests: 0, refusals: noRefusals() }, bytesInFlight: { bytesIn: 0, bytesOut: 0 } };
+  const pool = { jobs: { all: () => [] }, diskSet: { members: () => [] }, traffic: { elapsedMs: 0, of: noTraffic } };
+  const metrics = new PoolMetrics({
+    name: 'tank',
+    pool: pool as unknown as MetricsSources['pool'],
+    clock,
+    status,
+    mount: () => undefined,
+    s3Counters: () => meters.counters(server),
+  });
+  const get = (durationMs: number, bytesOut = 0, status = 200): void =>
+    meters.record({ notes: { operation: 'GetObject' }, status, durationMs, bytesIn: 0, bytesOut } as EndedRequest);
+  const scrape = async (): Promise<Record<string, number>> => Object.fromEntries(seriesOf((await metrics.render()).text));
+  return { metrics, advance, get, scrape, server, timers };
+}
+
+await t.test('a status that hangs delays a scrape only for a while, is not repeated, and is not reported as good', async (t) => {
+  let calls = 0;
+  const { scrape, advance } = rig(() => (++calls === 1 ? Promise.resolve(GOOD) : new Promise(() => undefined)));
+  t.has(await scrape(), { 'health{health="good"}': 1, status_age_seconds: 0 });
+  for (const round of [1, 2]) {
+    const late = scrape();
+    advance(STATUS_WAIT_MS);
+    const age = (round * STATUS_WAIT_MS) / 1000;
+    t.has(await late, { 'health{health="good"}': 0, 'health{health="unknown"}': 1, status_age_seconds: age, disks_may_fail: 2 });
+  }
+  t.equal(calls, 2);
+});
+
+await t.test('a status that fails leaves the counters', async (t) => {
+  const { scrape } = rig(() => Promise.reject(new OperatingError('EIO', 'the index cannot be read')));
+  t.has(await scrape(), { 'health{health="unknown"}': 1, s3_up: 1 });
+});
+
+await t.test('SMART is reported, and any path is a valid label', async (t) => {
+  const { text } = await rig().metrics.render();
+  t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });
+  t.equal(seriesOf(text).get('disk_smart_failing{disk="1"}'), 1);
+});
+
+await t.test('a histogram is cumulative, in seconds', async (t) => {
+  const { get, scrape } = rig();
+  for (const ms of [0.001, 1, 1.5]) get(ms);
+  get(60_000, 0, 503);
+  const series = await scrape();
+  const bucket = (le: string): number | undefined => series[`s3_request_duration_seconds_bucket{operation="GetObject",le="${le}"}`];
+  t.same(['0.000016', '0.000512', '0.001024', '0.002048', '33.554432', '+Inf'].map(bucket), [1, 1, 2, 3, 3, 4]);
+  t.equal(series['s3_request_duration_seconds_sum{operation="GetObject"}']?.toFixed(4), '60.0025');
+  t.has(series, { 's3_errors_total{operation="GetObject"}': 1, 's3_responses_total{status="5xx"}': 1 });
+});
+
+await t.test('the history shows a long transfer as a steady rate, and is bounded', (t) => {
+  const { metrics, get, advance, server, timers } = rig();
+  server.bytesInFlight.bytesOut = 2000;
+  advance(SAMPLE_INTERVAL_MS);
+  server.bytesInFlight.bytesOut = 0;
+  get(3500, 4000);
+  advance(SAMPLE_INTERVAL_MS);
+  const point = { read_bytes_per_second: 1000, write_bytes_per_second: 0, write_latency_ms: null };
+  t.strictSame(metrics.history().samples, [
+    { time: 1002, mount: null, s3: { ...point, operations_per_second: 0, read_latency_ms: null } },
+    { time: 1004, mount: null, s3: { ...point, operations_per_second: 0.5, read_latency_ms: 3500 } },
+  ]);
+  t.equal(metrics.history(1002).samples.length, 1);
+  for (let i = 0; i < SAMPLES_KEPT; i++) advance(SAMPLE_INTERVAL_MS);
+  t.equal(metrics.history().samples.length, SAMPLES_KEPT);
+  metrics.stop();
+  t.equal(timers.size, 0);
+  t.end();
+});

@@ -1,0 +1,142 @@
+/** A partition whose etcd is restored from a snapshot (I14), with real etcd and stores in memory. */
+import t from 'tap';
+import { randomBytes } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
+import { createConfig } from '../../../src/cluster/registry/changes.js';
+import { NodeSession } from '../../../src/cluster/registry/node-session.js';
+import { readRegistry } from '../../../src/cluster/registry/registry.js';
+import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
+import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/node/partition/recover-cluster.js';
+import { saveReplica } from '../../../src/node/partition/save-replica.js';
+import { discardUnknown } from '../../../src/durability/recover/restore.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
+import type { Teardown } from '../../support/pool.js';
+import { longOnly } from '../../support/tier.js';
+
+const skip = lacksEtcd();
+const long = { skip: skip || longOnly };
+const etcd = skip === false ? await TestEtcd.start(t) : (undefined as never);
+const large = randomBytes(300_000);
+const ROLLED_BACK = { code: 'ESTALE', message: /etcd was rolled back/ };
+
+const contents = ({ stores }: TestPartition): string[][] => [...stores.all.values()].map((store) => store.keys());
+
+function refuseCheckpoints(partition: TestPartition, refuses: boolean): void {
+  for (const store of partition.stores.all.values())
+    store.fault = ({ kind, key }) => (refuses && kind === 'create' && key.startsWith('checkpoints/') ? 'EIO' : undefined);
+}
+
+/** Node a writes `old` before a snapshot and `new` after it, and then etcd is restored. No checkpoint holds either object. */
+async function rolledBack(t: Teardown, { encrypted = false, changesLeader = false } = {}): Promise<TestPartition> {
+  const partition = await TestPartition.create(t, etcd, { encrypted });
+  await createConfig(partition.kv, { name: partition.name, partitions: 1, leaseSeconds: 6, encrypted }, systemRandom);
+  let pool = await partition.lead('a');
+  await pool.log.external?.checkpoint();
+  refuseCheckpoints(partition, true);
+  await putObject(pool, 'old', large);
+  await pool.index.durable();
+  const snapshot = await etcd.snapshot();
+  if (changesLeader) pool = await pool.close().then(() => partition.lead('a'));
+  for (let round = 0; round < 20; round++) await putObject(pool, `small-${round}`, Buffer.from('small'));
+  await putObject(pool, 'new', large);
+  await pool.close();
+  refuseCheckpoints(partition, false);
+  await etcd.restore(snapshot);
+  return partition;
+}
+
+function plan(partition: TestPartition, node: string): Promise<PartitionPlan[]> {
+  const { name, kv, log, keys, stores } = partition;
+  const options = { name, kv, log, connect: stores.connect, progress: () => undefined, unlock: async () => keys };
+  return planClusterRecovery({ ...options, folders: partition.folders(node), disks: [storeAddress('disk-3')] });
+}
+
+t.test('a new node finds the rollback in the stores, and recovers what another node has saved', { skip }, async (t) => {
+  const partition = await rolledBack(t, { encrypted: true, changesLeader: true });
+  const before = contents(partition);
+  await t.rejects(partition.lead('b'), ROLLED_BACK);
+  t.same(contents(partition), before, 'no store is changed');
+  t.match((await readRegistry(partition.kv)).rollback, { partition: 0, source: 'a store' });
+  const session = await NodeSession.begin(partition.kv, systemClock, 'b', 60);
+  t.equal(await session.campaign(0), undefined, 'no leader is elected');
+  await session.close();
+  t.match(await plan(partition, 'b'), [{ source: { kind: 'etcd', missed: { epoch: 2 } } }], 'the plan tells what it lacks');
+
+  await saveReplica(partition.on('a'));
+  await rm(partition.folders('a').state, { recursive: true });
+  const plans = await plan(partition, 'b');
+  t.equal(plans[0]?.source.missed, undefined);
+  t.match(await recoverCluster(plans), { partitions: [{ lostBlobCount: 0, unknownBlobs: 0 }] });
+  const pool = await partition.lead('b');
+  t.ok(pool.log.epoch > 4096);
+  for (const key of ['old', 'new']) t.ok((await getObject(pool, key))?.equals(large), key);
+  t.match(await runJob<CheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
+  await t.rejects(plan(partition, 'c'), { code: 'EALREADY' });
+});
+
+t.test('without any replica, the log in etcd is recovered, and the newer data stays', long, async (t) => {
+  const partition = await rolledBack(t);
+  const records = (): number => partition.store(1).keys('segments/').length;
+  const before = records();
+  t.match(await recoverCluster(await plan(partition, 'b')), { partitions: [{ lostBlobCount: 0, unknownBlobs: 1 }] });
+  const pool = await partition.lead('b');
+  t.ok((await getObject(pool, 'old'))?.equals(large));
+  t.equal(await getObject(pool, 'new'), undefined);
+  const follower = await partition.follow('a');
+  await until('the node whose entries were given up follows again', () => follower.caughtUp);
+  await runJob(pool, 'scrub');
+  t.equal(records(), before);
+});
+
+t.test('a follower keeps a replica that is ahead, even if nothing proves the rollback to it', long, async (t) => {
+  const partition = await rolledBack(t);
+  await rm(`${partition.folders('a').state}/working/${partition.name}/${partition.definition.poolId}/seen`);
+  const follower = await partition.follow('a');
+  await until('the follower has noticed', () => follower.failure?.includes('ahead of the log') === true);
+  await follower.stop();
+  await t.rejects(partition.lead('a'), ROLLED_BACK);
+  t.match(await plan(partition, 'a'), [{ source: { kind: 'replica' } }]);
+});
+
+t.test('a store that answers late halts a second history, and the longer one is recovered', long, async (t) => {
+  const partition = await rolledBack(t);
+  for (const number of [2, 3]) partition.store(number).fault = () => 'ENOTCONN';
+  for (const key of partition.store(1).keys('high-water/')) partition.store(1).objects.delete(key);
+  await t.rejects(partition.lead('b'), /needs 2 stores, and can read 1/);
+  for (const number of [1, 2]) {
+    const store = partition.store(number);
+    for (const key of store.keys('high-water/')) store.objects.delete(key);
+    store.fault = () => undefined;
+  }
+  const before = partition.store(3).keys();
+  const fork = await partition.lead('b');
+  await fork.log.external?.checkpoint();
+  partition.store(3).fault = () => undefined;
+  await until('the cluster is halted', async () => (await readRegistry(partition.kv)).rollback !== undefined);
+  t.same(partition.store(3).keys(), before);
+  await fork.close().catch(String);
+  await saveReplica(partition.on('a'));
+  const earlier = partition.store(1).keys('checkpoints/');
+  const plans = await plan(partition, 'b');
+  t.match(plans, [{ source: { forked: true, point: { epoch: 1 } } }]);
+  await recoverCluster(plans);
+  const pool = await partition.lead('b');
+  t.equal(String(await getObject(pool, 'small-19')), 'small');
+  const remaining = (): string[] => earlier.filter((key) => partition.store(1).objects.has(key));
+  await pool.log.external?.checkpoint();
+  await pool.close();
+  t.same(remaining(), earlier, 'the checkpoints of both histories stay');
+  const decided = await partition.lead('b');
+  await discardUnknown(decided.index);
+  await decided.log.external?.checkpoint();
+  await until('they are deleted once the operator has decided', () => remaining().length === 0);
+});
+
+t.test('a partition that was recovered without most of its stores can be led', long, async (t) => {
+  const partition = await rolledBack(t);
+  for (const number of [1, 2]) partition.store(number).fault = () => 'ENXIO';
+  await recoverCluster(await plan(partition, 'a'));
+  t.ok((await partition.lead('a')).namespace.objects.buckets.get('photos'));
+});
