@@ -66,6 +66,8 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'node:child_process': ['process', 'node', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/.
   'node:crypto': ['base', 'frontend'],
+  '@grpc/grpc-js': ['cluster'],
+  protobufjs: ['cluster'],
   commander: ['cli', 'packaging'],
   'cli-progress': ['cli'],
   'string-width': ['cli'],

@@ -12,7 +12,7 @@ import { ETCD_REREAD_MS } from '../limits.js';
 
 export interface Access {
   /** Without a CA file, gRPC trusts the system's authorities. */
-  readonly tls: Readonly<Record<'rootCertificate' | 'certChain' | 'privateKey', Buffer | undefined>> | undefined;
+  readonly tls: Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined>> | undefined;
   readonly login: { readonly name: string; readonly password: string } | undefined;
 }
 
@@ -37,7 +37,7 @@ async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Acc
   } catch (thrown) {
     refuse('EINVAL', `${certFile ?? ''} and ${keyFile ?? ''} are not a certificate and its key: ${asOperatingError(thrown).message}`);
   }
-  return { rootCertificate: ca, certChain: cert, privateKey: key };
+  return { ca, cert, key };
 }
 
 async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['login']> {
@@ -76,7 +76,7 @@ export class Credentials {
 
   /** Why etcd must refuse the client certificate. Under TLS 1.3 a refusal often looks like a broken connection. */
   get certificateFault(): string | undefined {
-    const chain = this.#access.tls?.certChain;
+    const chain = this.#access.tls?.cert;
     if (chain === undefined) return undefined;
     const { validFrom, validTo } = validityOf(chain);
     const nowMs = this.clock.now().seconds * 1000;

@@ -1,33 +1,16 @@
-/**
- * The connection to one member of etcd, with its token. The etcd3 package supplies the gRPC clients. Its own retries are bypassed, because
- * they would repeat a write whose outcome is unknown.
- */
-import type { IOptions } from 'etcd3';
-import { ConnectionPool } from 'etcd3/lib/connection-pool.js';
+/** The connection to one member of etcd, with its token. */
+import { ChannelCredentials, Client, connectivityState, Metadata } from '@grpc/grpc-js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { ETCD_PROBE_MS } from '../limits.js';
 import type { Access, Credentials } from './credentials.js';
 import { etcdFailure, isExpiredToken, refusedCertificate, type EtcdFailure } from './etcd-errors.js';
-
-type Borrowed = Parameters<Parameters<ConnectionPool['withConnection']>[1]>[0];
-type Service = Parameters<ConnectionPool['withConnection']>[0];
-type Metadata = Borrowed['metadata'];
-
-interface Call {
-  cancel(): void;
-}
-
-export interface Stream<Response> extends AsyncIterable<Response>, Call {
-  write(request: object): void;
-  on(event: 'error', listener: () => void): void;
-}
-
-type UnaryMethod = (request: object, metadata: Metadata, done: (error: unknown, response: unknown) => void) => Call;
+import { wireOf, type Method, type Responses } from './messages.js';
 
 const CHANNEL_OPTIONS = {
   // A new connection must not reuse the socket of the one that hung.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
+  // gRPC must not repeat a write whose outcome is unknown.
   'grpc.enable_retries': 0,
   'grpc.enable_channelz': 0,
   'grpc.service_config_disable_resolution': 1,
@@ -39,22 +22,27 @@ const CHANNEL_OPTIONS = {
   'grpc.keepalive_timeout_ms': 10_000,
 };
 
-/** The value of gRPC's `connectivityState.READY`. */
-const READY: number = 2;
+function metadataOf(token: string | undefined): Metadata {
+  const metadata = new Metadata();
+  // A member that has lost its majority then refuses requests and ends its streams, instead of keeping them waiting.
+  metadata.set('hasleader', 'true');
+  if (token !== undefined) metadata.set('token', token);
+  return metadata;
+}
 
 export class Endpoint {
   readonly url: string;
   readonly #credentials: Credentials;
   readonly #probeKey: Buffer;
   readonly #clock: Clock;
-  /** The credentials with which `#pool` was made. */
+  /** The credentials with which `#clients` are made. */
   #access: Access;
-  #pool: ConnectionPool;
+  /** Each service has its own connection, so that a large transaction does not delay the renewal of a lease. */
+  readonly #clients = new Map<string, Client>();
   /** Each function ends one call that is in progress. */
   readonly #running = new Set<(reason: string) => void>();
   #token: Promise<string | undefined> | undefined;
   #closed = false;
-  #host: Borrowed['resource'] | undefined;
 
   /** @param probeKey a key that the user may read */
   constructor(url: string, credentials: Credentials, probeKey: Buffer, clock: Clock) {
@@ -63,30 +51,28 @@ export class Endpoint {
     this.#probeKey = probeKey;
     this.#clock = clock;
     this.#access = credentials.access;
-    this.#pool = this.#newPool();
   }
 
   /** Resolves if the member belongs to a majority, which a linearizable read proves. */
   async probe(): Promise<void> {
-    await this.call('KV', 'range', { key: this.#probeKey, count_only: true }, ETCD_PROBE_MS);
+    await this.call('KV/Range', { key: this.#probeKey, countOnly: true }, ETCD_PROBE_MS);
   }
 
   /** Connects unless there is a connection. A write that follows then fails ambiguously only if the member has just failed. */
   async connect(): Promise<void> {
     try {
-      const { client } = await this.#borrow('KV', undefined);
-      if (READY !== (client.getChannel().getConnectivityState(false) as number)) await this.probe();
+      if (this.#client('KV/Txn').getChannel().getConnectivityState(false) !== connectivityState.READY) await this.probe();
     } catch (thrown) {
       throw Object.assign(etcdFailure(this.url, thrown), { unsent: true });
     }
   }
 
   /** Sends one request, and repeats it once if etcd has refused credentials that were renewed since. @throws EtcdFailure */
-  async call<Response>(service: Service, method: string, request: object, limitMs: number): Promise<Response> {
+  async call<M extends Method>(method: M, request: object, limitMs: number): Promise<Responses[M]> {
     for (let repeated = false; ; repeated = true) {
       const access = this.#access;
       try {
-        return await this.#callWithToken<Response>(service, method, request, limitMs);
+        return await this.#callWithToken(method, request, limitMs);
       } catch (thrown) {
         const failure = etcdFailure(this.url, thrown);
         if (failure.code === 'ENOTCONN' || failure.code === 'EACCES') await this.#renewAccess();
@@ -96,11 +82,11 @@ export class Endpoint {
   }
 
   /** Repeats a request once with a new token if the token has expired. */
-  async #callWithToken<Response>(service: Service, method: string, request: object, limitMs: number): Promise<Response> {
+  async #callWithToken<M extends Method>(method: M, request: object, limitMs: number): Promise<Responses[M]> {
     for (let renewed = false; ; renewed = true) {
       const token = this.#login();
       try {
-        return await this.#unary<Response>(await this.#borrow(service, await token), method, request, limitMs);
+        return await this.#unary(method, await token, request, limitMs);
       } catch (thrown) {
         const failure = etcdFailure(this.url, thrown);
         // A client without a token learns in this way that authentication was switched on.
@@ -112,10 +98,9 @@ export class Endpoint {
   }
 
   /** Sends one request on a new stream, and yields the responses until the stream fails or `signal` aborts. @throws EtcdFailure */
-  async *stream<Response>(service: Service, method: string, request: object, signal: AbortSignal): AsyncGenerator<Response, never> {
-    const { client, metadata } = await this.#borrow(service, await this.#login());
-    const open = Reflect.get(client, method) as (metadata: Metadata) => Stream<Response>;
-    const stream = open.call(client, metadata);
+  async *stream<M extends Method>(method: M, request: object, signal: AbortSignal): AsyncGenerator<Responses[M], never> {
+    const metadata = metadataOf(await this.#login());
+    const stream = this.#client(method).makeBidiStreamRequest(...wireOf(method), metadata);
     let ended: string | undefined;
     const end = (reason: string): void => {
       ended ??= reason;
@@ -149,18 +134,13 @@ export class Endpoint {
   /** Fails all calls in progress and drops the connections. The next call connects again. */
   reset(reason: string): void {
     for (const end of [...this.#running]) end(reason);
-    this.#host?.resetAllServices();
+    for (const client of this.#clients.values()) client.close();
+    this.#clients.clear();
   }
 
   close(): void {
     this.#closed = true;
     this.reset('the connection was closed');
-  }
-
-  #newPool(): ConnectionPool {
-    // The types of etcd3 do not allow for a missing CA file.
-    const credentials = this.#access.tls as IOptions['credentials'];
-    return new ConnectionPool({ hosts: this.url, grpcOptions: CHANNEL_OPTIONS, ...(credentials && { credentials }) });
   }
 
   /** Connects and logs in again if the files of the credentials have changed. */
@@ -169,7 +149,6 @@ export class Endpoint {
     if (this.#credentials.access === this.#access || this.#closed) return;
     this.reset('the credentials were renewed');
     [this.#access, this.#token] = [this.#credentials.access, undefined];
-    this.#pool = this.#newPool();
   }
 
   /** Names the client certificate if it is out of date, and a member was there to refuse it. */
@@ -184,38 +163,31 @@ export class Endpoint {
   #login(): Promise<string | undefined> | undefined {
     const { login } = this.#access;
     if (login === undefined) return undefined;
-    this.#token ??= this.#borrow('Auth', undefined)
-      .then((borrowed) => this.#unary<{ token: string }>(borrowed, 'authenticate', login, ETCD_PROBE_MS))
-      .then(
-        ({ token }) => token,
-        (thrown: unknown) => {
-          const failure = etcdFailure(this.url, thrown);
-          if (failure.reason.includes('authentication is not enabled')) return undefined;
-          this.#token = undefined;
-          throw Object.assign(failure, { unsent: true });
-        },
-      );
+    this.#token ??= this.#unary('Auth/Authenticate', undefined, login, ETCD_PROBE_MS).then(
+      ({ token }) => token,
+      (thrown: unknown) => {
+        const failure = etcdFailure(this.url, thrown);
+        if (failure.reason.includes('authentication is not enabled')) return undefined;
+        this.#token = undefined;
+        throw Object.assign(failure, { unsent: true });
+      },
+    );
     return this.#token;
   }
 
-  async #borrow(service: Service, token: string | undefined): Promise<Borrowed> {
-    this.#requireOpen();
-    const borrowed = await this.#pool.withConnection(service, (lent) => lent);
-    this.#host = borrowed.resource;
-    this.#requireOpen();
-    // A member that has lost its majority then refuses requests and ends its streams, instead of keeping them waiting.
-    borrowed.metadata.set('hasleader', 'true');
-    if (token !== undefined) borrowed.metadata.set('token', token);
-    return borrowed;
+  #client(method: Method): Client {
+    if (this.#closed) throw etcdFailure(this.url, 'the connection was closed');
+    const service = method.slice(0, method.indexOf('/'));
+    let client = this.#clients.get(service);
+    if (client === undefined) {
+      const { ca, key, cert } = this.#access.tls ?? {};
+      const security = this.url.startsWith('https:') ? ChannelCredentials.createSsl(ca, key, cert) : ChannelCredentials.createInsecure();
+      this.#clients.set(service, (client = new Client(this.url.replace(/^https?:\/\//, ''), security, CHANNEL_OPTIONS)));
+    }
+    return client;
   }
 
-  #requireOpen(): void {
-    if (!this.#closed) return;
-    this.#host?.resetAllServices();
-    throw etcdFailure(this.url, 'the connection was closed');
-  }
-
-  #unary<Response>({ client, metadata }: Borrowed, method: string, request: object, limitMs: number): Promise<Response> {
+  #unary<M extends Method>(method: M, token: string | undefined, request: object, limitMs: number): Promise<Responses[M]> {
     return new Promise((resolve, reject) => {
       const settle = (): void => {
         cancelTimer();
@@ -226,9 +198,9 @@ export class Endpoint {
         reject(etcdFailure(this.url, reason));
         call.cancel();
       };
-      const call = (Reflect.get(client, method) as UnaryMethod).call(client, request, metadata, (error, response) => {
+      const call = this.#client(method).makeUnaryRequest(...wireOf(method), request, metadataOf(token), (error, response) => {
         settle();
-        if (error === null) resolve(response as Response);
+        if (error === null && response !== undefined) resolve(response);
         else reject(etcdFailure(this.url, error));
       });
       const cancelTimer = limitWait(this.#clock, limitMs, () => {

@@ -1,6 +1,5 @@
 /** Implements `KeyValueStore` with etcd's v3 API. */
 import { Buffer } from 'node:buffer';
-import type * as rpc from 'etcd3';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import type { Condition, EndpointStatus, KeyChange, KeyValueStore, Lease, Operation, Outcome, StoredValue } from '../api/key-value.js';
@@ -9,6 +8,7 @@ import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
+import type { KeyValue, Method, Responses } from './messages.js';
 import { readPlainly, type Read, type ReadRange } from './plain-reads.js';
 
 /** etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd is merely slow. */
@@ -41,12 +41,12 @@ export class EtcdStore implements KeyValueStore {
   }
 
   readonly #range: ReadRange = async (read, revision) => {
-    const { header, kvs } = await this.#repeatable<rpc.IRangeResponse>('KV', 'range', { ...this.#rangeRequest(read), revision });
+    const { header, kvs } = await this.#repeatable('KV/Range', { ...this.#rangeRequest(read), revision });
     return { revision: Number(header.revision), values: kvs.map((value) => this.#stored(value)) };
   };
 
   async #transact(conditions: readonly Condition[], operations: readonly Operation[], reads: boolean): Promise<Outcome> {
-    const request: rpc.ITxnRequest = {
+    const request = {
       compare: conditions.map((condition) => this.#compare(condition)),
       success: operations.map((operation) => this.#request(operation)),
     };
@@ -54,9 +54,9 @@ export class EtcdStore implements KeyValueStore {
     if (operations.length === 0) request.success = [this.#request({ get: conditions[0]?.key ?? '' })];
     const response = await this.#endpoints.run(reads, async (endpoint, earlier) => {
       if (!reads) await endpoint.connect();
-      return endpoint.call<rpc.ITxnResponse>('KV', 'txn', request, reads ? attemptMs(earlier) : ETCD_CALL_MS);
+      return endpoint.call('KV/Txn', request, reads ? attemptMs(earlier) : ETCD_CALL_MS);
     });
-    const read = (index: number): rpc.IKeyValue[] => (response.succeeded ? (response.responses[index]?.response_range.kvs ?? []) : []);
+    const read = (index: number): KeyValue[] => (response.succeeded ? (response.responses[index]?.range?.kvs ?? []) : []);
     return {
       succeeded: response.succeeded,
       revision: Number(response.header.revision),
@@ -91,17 +91,17 @@ export class EtcdStore implements KeyValueStore {
   }
 
   async grantLease(ttlSeconds: number): Promise<Lease> {
-    const { ID, TTL } = await this.#repeatable<rpc.ILeaseGrantResponse>('Lease', 'leaseGrant', { TTL: ttlSeconds });
+    const { id, ttl } = await this.#repeatable('Lease/LeaseGrant', { ttl: ttlSeconds });
     return {
-      id: ID,
-      ttlSeconds: Number(TTL),
-      renew: () => this.#endpoints.run(true, (endpoint, earlier) => this.#renew(endpoint, ID, attemptMs(earlier))),
-      revoke: () => this.#repeatable('Lease', 'leaseRevoke', { ID }).then(() => undefined, ignoreStale),
+      id,
+      ttlSeconds: Number(ttl),
+      renew: () => this.#endpoints.run(true, (endpoint, earlier) => this.#renew(endpoint, id, attemptMs(earlier))),
+      revoke: () => this.#repeatable('Lease/LeaseRevoke', { id }).then(() => undefined, ignoreStale),
     };
   }
 
   async compact(revision: number): Promise<void> {
-    await this.#repeatable('KV', 'compact', { revision }).catch(ignoreStale);
+    await this.#repeatable('KV/Compact', { revision }).catch(ignoreStale);
   }
 
   async isCompacted(revision: number): Promise<boolean> {
@@ -116,18 +116,17 @@ export class EtcdStore implements KeyValueStore {
     this.#endpoints.close();
   }
 
-  #repeatable<Response>(service: 'KV' | 'Lease', method: string, request: object): Promise<Response> {
-    return this.#endpoints.run(true, (endpoint, earlier) => endpoint.call<Response>(service, method, request, attemptMs(earlier)));
+  #repeatable<M extends Method>(method: M, request: object): Promise<Responses[M]> {
+    return this.#endpoints.run(true, (endpoint, earlier) => endpoint.call(method, request, attemptMs(earlier)));
   }
 
-  async #renew(endpoint: Endpoint, ID: string, limitMs: number): Promise<boolean> {
+  async #renew(endpoint: Endpoint, id: string, limitMs: number): Promise<boolean> {
     const timeout = new AbortController();
     const cancel = limitWait(this.#clock, limitMs, () => {
       timeout.abort();
     });
     try {
-      for await (const { TTL } of endpoint.stream<rpc.ILeaseKeepAliveResponse>('Lease', 'leaseKeepAlive', { ID }, timeout.signal))
-        return Number(TTL) > 0;
+      for await (const { ttl } of endpoint.stream('Lease/LeaseKeepAlive', { id }, timeout.signal)) return Number(ttl) > 0;
       return false;
     } catch (thrown) {
       if (!isErrno(thrown, 'EACCES')) throw thrown;
@@ -142,12 +141,12 @@ export class EtcdStore implements KeyValueStore {
 
   async *#watchOnce(endpoint: Endpoint, start: string, end: string, from: number, signal: AbortSignal): AsyncGenerator<KeyChange[]> {
     // Some releases of etcd omit a deletion at exactly the compacted revision. Starting one revision earlier turns that into ESTALE.
-    const create_request = { key: this.#key(start), range_end: this.#key(end), start_revision: Math.max(1, from - 1) };
-    for await (const response of endpoint.stream<rpc.IWatchResponse>('Watch', 'watch', { create_request }, signal)) {
-      if (Number(response.compact_revision) > 0) throw new OperatingError('ESTALE', `etcd has discarded its history at revision ${from}`);
-      if (response.canceled) throw etcdFailure(endpoint.url, response.cancel_reason || 'the watch was cancelled');
+    const create = { ...this.#keys(start, end), startRevision: Math.max(1, from - 1) };
+    for await (const response of endpoint.stream('Watch/Watch', { create }, signal)) {
+      if (Number(response.compactRevision) > 0) throw new OperatingError('ESTALE', `etcd has discarded its history at revision ${from}`);
+      if (response.canceled) throw etcdFailure(endpoint.url, response.cancelReason || 'the watch was cancelled');
       const changes = response.events
-        .map(({ type, kv }) => ({ ...this.#stored(kv), deleted: type === 'Delete' }))
+        .map(({ type, kv }) => ({ ...this.#stored(kv), deleted: type === 'DELETE' }))
         .filter(({ modRevision }) => modRevision >= from);
       if (changes.length > 0) yield changes;
     }
@@ -157,38 +156,34 @@ export class EtcdStore implements KeyValueStore {
     return Buffer.from(this.#prefix + key);
   }
 
-  #stored({ key, value, create_revision, mod_revision }: rpc.IKeyValue): StoredValue {
+  #stored({ key, value, createRevision, modRevision }: KeyValue): StoredValue {
     return {
       key: key.toString().slice(this.#prefix.length),
       value,
-      createRevision: Number(create_revision),
-      modRevision: Number(mod_revision),
+      createRevision: Number(createRevision),
+      modRevision: Number(modRevision),
     };
   }
 
-  #compare(condition: Condition): rpc.ICompare {
+  #compare(condition: Condition): object {
     const key = this.#key(condition.key);
     return 'createRevision' in condition
-      ? { key, result: 'Equal', target: 'Create', create_revision: condition.createRevision }
-      : { key, result: 'Equal', target: 'Mod', mod_revision: condition.modRevision };
+      ? { key, target: 'CREATE', createRevision: condition.createRevision }
+      : { key, target: 'MOD', modRevision: condition.modRevision };
   }
 
-  #request(operation: Operation): rpc.IRequestOp {
-    if ('put' in operation) {
-      const { buffer, byteOffset, byteLength } = operation.value;
-      const value = Buffer.from(buffer, byteOffset, byteLength);
-      return { request_put: { key: this.#key(operation.put), value, lease: operation.lease?.id ?? 0 } };
-    }
-    if ('delete' in operation) return { request_delete_range: this.#keys(operation.delete, operation.end) };
-    return { request_range: this.#rangeRequest(operation) };
+  #request(operation: Operation): object {
+    if ('put' in operation) return { put: { key: this.#key(operation.put), value: operation.value, lease: operation.lease?.id } };
+    if ('delete' in operation) return { delete: this.#keys(operation.delete, operation.end) };
+    return { range: this.#rangeRequest(operation) };
   }
 
-  #rangeRequest({ get, end, limit = 0 }: Read): rpc.IRangeRequest {
+  #rangeRequest({ get, end, limit = 0 }: Read): object {
     return { ...this.#keys(get, end), limit };
   }
 
-  #keys(start: string, end: string | undefined): { key: Buffer; range_end?: Buffer } {
-    return { key: this.#key(start), ...(end !== undefined && { range_end: this.#key(end) }) };
+  #keys(start: string, end: string | undefined): object {
+    return { key: this.#key(start), ...(end !== undefined && { end: this.#key(end) }) };
   }
 }
 
@@ -215,13 +210,11 @@ async function statusOf(endpoint: Endpoint): Promise<EndpointStatus> {
   } catch (thrown) {
     return { ...unknown, error: etcdFailure(endpoint.url, thrown).reason };
   }
-  const { alarms: raised } = await endpoint
-    .call<rpc.IAlarmResponse>('Maintenance', 'alarm', { action: 'Get' }, ETCD_PROBE_MS)
-    .catch(orElse({ alarms: [] }));
-  const alarms = [...new Set(raised.map(({ alarm }) => String(alarm).toUpperCase()))];
+  const { alarms: raised } = await endpoint.call('Maintenance/Alarm', {}, ETCD_PROBE_MS).catch(orElse({ alarms: [] }));
+  const alarms = [...new Set(raised.map(({ alarm }) => String(alarm)))];
   try {
-    const { version, leader, header, dbSize } = await endpoint.call<rpc.IStatusResponse>('Maintenance', 'status', {}, ETCD_PROBE_MS);
-    return { url: endpoint.url, error: null, version, leader: leader === header.member_id, databaseBytes: Number(dbSize), alarms };
+    const { version, leader, header, dbSize } = await endpoint.call('Maintenance/Status', {}, ETCD_PROBE_MS);
+    return { url: endpoint.url, error: null, version, leader: leader === header.memberId, databaseBytes: Number(dbSize), alarms };
   } catch (thrown) {
     // Some releases of etcd give these details only to the root user.
     return { ...unknown, alarms, error: isErrno(thrown, 'EACCES') ? null : asOperatingError(thrown).message };

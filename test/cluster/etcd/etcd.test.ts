@@ -140,6 +140,16 @@ t.test('a renewed certificate and a new password are read without a restart', { 
   await t.resolves(write());
 });
 
+t.test('the common name of a client certificate identifies the user', { skip }, async (t) => {
+  const etcd = await TestEtcd.start(t, { tls: true, auth: true, flags: ['--enable-grpc-gateway=false'] });
+  const writeAs = async (name: string): Promise<unknown> => {
+    const kv = await etcd.connect('c', { ...(await etcd.issueCertificate(name, 1)), user: undefined, passwordFile: undefined });
+    return kv.transact([], [{ put: 'a/1', value }]);
+  };
+  t.match(await writeAs('ostraka'), { succeeded: true });
+  await t.rejects(writeAs('stranger'), { code: 'EACCES', message: /permission denied/ });
+});
+
 t.test('a member that hangs is left, and a minority refuses', { skip: skip || longOnly }, async (t) => {
   const etcd = await TestEtcd.start(t, { members: 3 });
   const [writer, watcher, renewer] = [await etcd.connect('c'), await etcd.connect('c'), await etcd.connect('c')];

@@ -165,7 +165,7 @@ t.test('the Debian package', { skip }, async (t) => {
     t.match(
       await machine.sh('ostraka cluster status absent --etcd 127.0.0.1:1 2>&1 || true'),
       /127.0.0.1:1 +offline/,
-      'and those of etcd3',
+      'and those of gRPC',
     );
     await machine.sh('ostraka stop served');
     await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');

@@ -1,0 +1,74 @@
+/**
+ * The methods of etcd's gRPC API that the client calls, and the fields that it uses. Only numbers and types are sent, and those are the
+ * same in etcd 3.4, 3.5 and 3.6 (api/etcdserverpb/rpc.proto in its source). A 64-bit integer is decoded as text.
+ */
+import type { Buffer } from 'node:buffer';
+import protobuf from 'protobufjs';
+
+const MESSAGES = `syntax = "proto3";
+  message Header { uint64 memberId = 2; int64 revision = 3; }
+  message KeyValue { bytes key = 1; int64 createRevision = 2; int64 modRevision = 3; bytes value = 5; }
+  message RangeRequest { bytes key = 1; bytes end = 2; int64 limit = 3; int64 revision = 4; bool countOnly = 9; }
+  message RangeResponse { Header header = 1; repeated KeyValue kvs = 2; }
+  message Put { bytes key = 1; bytes value = 2; int64 lease = 3; }
+  message Delete { bytes key = 1; bytes end = 2; }
+  message Operation { oneof kind { RangeRequest range = 1; Put put = 2; Delete delete = 3; } }
+  message Result { RangeResponse range = 1; }
+  enum Target { VERSION = 0; CREATE = 1; MOD = 2; }
+  message Equality { Target target = 2; bytes key = 3; oneof expected { int64 createRevision = 5; int64 modRevision = 6; } }
+  message TxnRequest { repeated Equality compare = 1; repeated Operation success = 2; }
+  message TxnResponse { Header header = 1; bool succeeded = 2; repeated Result responses = 3; }
+  message CompactRequest { int64 revision = 1; }
+  message CompactResponse {}
+  message NewWatch { bytes key = 1; bytes end = 2; int64 startRevision = 3; }
+  message Event { enum Type { PUT = 0; DELETE = 1; } Type type = 1; KeyValue kv = 2; }
+  message WatchRequest { NewWatch create = 1; }
+  message WatchResponse { bool canceled = 4; int64 compactRevision = 5; string cancelReason = 6; repeated Event events = 11; }
+  message LeaseGrantRequest { int64 ttl = 1; }
+  message LeaseGrantResponse { int64 id = 2; int64 ttl = 3; }
+  message LeaseKeepAliveRequest { int64 id = 1; }
+  message LeaseKeepAliveResponse { int64 ttl = 3; }
+  message LeaseRevokeRequest { int64 id = 1; }
+  message LeaseRevokeResponse {}
+  message Raised { enum Type { NONE = 0; NOSPACE = 1; CORRUPT = 2; } Type alarm = 2; }
+  message AlarmRequest {} // The default action lists the alarms.
+  message AlarmResponse { repeated Raised alarms = 2; }
+  message StatusRequest {}
+  message StatusResponse { Header header = 1; string version = 2; int64 dbSize = 3; uint64 leader = 4; }
+  message AuthenticateRequest { string name = 1; string password = 2; }
+  message AuthenticateResponse { string token = 2; }`;
+
+export interface KeyValue {
+  key: Buffer;
+  createRevision: string;
+  modRevision: string;
+  value: Buffer;
+}
+
+export interface Responses {
+  'KV/Range': { header: { revision: string }; kvs: KeyValue[] };
+  'KV/Txn': { header: { revision: string }; succeeded: boolean; responses: { range: { kvs: KeyValue[] } | null }[] };
+  'KV/Compact': object;
+  'Watch/Watch': { canceled: boolean; compactRevision: string; cancelReason: string; events: { type: 'PUT' | 'DELETE'; kv: KeyValue }[] };
+  'Lease/LeaseGrant': { id: string; ttl: string };
+  'Lease/LeaseKeepAlive': { ttl: string };
+  'Lease/LeaseRevoke': object;
+  'Maintenance/Alarm': { alarms: { alarm: string | number }[] };
+  'Maintenance/Status': { header: { memberId: string }; version: string; dbSize: string; leader: string };
+  'Auth/Authenticate': { token: string };
+}
+
+export type Method = keyof Responses;
+
+const { root } = protobuf.parse(MESSAGES);
+
+/** Returns what gRPC needs to call a method: its path, the encoder of its requests and the decoder of its responses. */
+export function wireOf<M extends Method>(method: M): [string, (request: object) => Buffer, (bytes: Buffer) => Responses[M]] {
+  const name = method.slice(method.indexOf('/') + 1);
+  const [request, response] = [root.lookupType(`${name}Request`), root.lookupType(`${name}Response`)];
+  return [
+    `/etcdserverpb.${method}`,
+    (fields) => request.encode(request.fromObject(fields)).finish() as Buffer,
+    (bytes) => response.toObject(response.decode(bytes), { longs: String, enums: String, defaults: true }) as Responses[M],
+  ];
+}
