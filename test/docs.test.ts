@@ -3,6 +3,7 @@ import t from 'tap';
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { packageRoot } from '../src/base/package-root.js';
+import { referencePages } from '../src/packaging/reference.js';
 import { listFiles, readSource, readSources, type Source } from './support/sources.js';
 
 const MANUAL_BYTES_MAX = 440_000;
@@ -13,6 +14,7 @@ const files = (await Promise.all(FOLDERS.map(listFiles))).flat();
 const pages = await Promise.all(
   ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...files.filter((path) => path.endsWith('.md'))].map(readSource),
 );
+const generated = await referencePages();
 
 /** Returns the anchors that GitHub derives from a page's headings. */
 function anchors(text: string): string[] {
@@ -39,14 +41,20 @@ function unknownFiles({ path, text }: Source): string[] {
   return names.filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`))).map((name) => `${path}: ${name}`);
 }
 
-t.test('the manual is short, and its lines fit in an editor', async (t) => {
-  const bytes = pages.reduce((sum, { text }) => sum + Buffer.byteLength(text), 0);
-  t.ok(pages.length > 20 && bytes < MANUAL_BYTES_MAX, `${pages.length} pages have ${bytes} bytes`);
-  const wide = pages.filter(({ text }) => text.split('\n').some((line) => [...line].length > LINE_LENGTH_MAX));
+t.test('the hand-written manual is short, and its lines fit in an editor', async (t) => {
+  const written = pages.filter(({ path }) => !generated.some((page) => page.path === path));
+  const bytes = written.reduce((sum, { text }) => sum + Buffer.byteLength(text), 0);
+  t.ok(written.length > 20 && bytes < MANUAL_BYTES_MAX, `${written.length} pages have ${bytes} bytes`);
+  const wide = written.filter(({ text }) => text.split('\n').some((line) => [...line].length > LINE_LENGTH_MAX));
   t.same(
     wide.map(({ path }) => path),
     [],
   );
+});
+
+t.test('the generated pages match the code', async (t) => {
+  for (const { path, text } of generated)
+    t.ok(pages.find((page) => page.path === path)?.text === text, `${path} is current; if not, run "npm run docs"`);
 });
 
 t.test('each service has a page, and the index lists each page of docs/', async (t) => {

@@ -39,17 +39,17 @@ function section(macro: '.SH' | '.SS', heading: string, body: readonly string[])
 }
 
 /** The sub-commands that the help lists, without commander's own `help`. */
-function childrenOf(command: Command): Command[] {
+export function childrenOf(command: Command): Command[] {
   const visible = command.createHelp().visibleCommands(command);
   return command.commands.filter((child) => visible.includes(child));
 }
 
-function nameOf(command: Command): string {
+export function nameOf(command: Command): string {
   return command.parent === null ? command.name() : `${nameOf(command.parent)} ${command.name()}`;
 }
 
 /** Returns the text that the help prints after the options. commander offers it only as a part of the help's output. */
-function textAfterHelp(command: Command): string {
+export function textAfterHelp(command: Command): string {
   const [help, output] = [command.configureHelp(), command.configureOutput()];
   let text = '';
   command.configureHelp({ formatHelp: () => '' }).configureOutput({ writeOut: (part) => (text += part) });
@@ -83,19 +83,26 @@ function notesOf(command: Command): Notes {
   return { prose, blocks };
 }
 
+/** Returns what follows the command's name on a command line. */
+export function usageOf(command: Command): string {
+  return [command.usage(), ...command.options.filter(({ mandatory }) => mandatory).map(({ flags }) => flags)].join(' ');
+}
+
 function synopsis(command: Command, name = nameOf(command)): string[] {
-  const required = command.options.filter(({ mandatory }) => mandatory).map(({ flags }) => flags);
-  return ['.PP', `\\fB${roff(name)}\\fR ${roff([command.usage(), ...required].join(' '))}`];
+  return ['.PP', `\\fB${roff(name)}\\fR ${roff(usageOf(command))}`];
+}
+
+/** Returns the arguments and options, each with its description. */
+export function parametersOf(command: Command): (readonly [string, string])[] {
+  const help = command.createHelp();
+  return [
+    ...help.visibleArguments(command).map((each) => [help.argumentTerm(each), help.argumentDescription(each)] as const),
+    ...help.visibleOptions(command).map((each) => [each.flags, help.optionDescription(each).replace(' (default: [])', '')] as const),
+  ];
 }
 
 function parameters(command: Command): string[] {
-  const help = command.createHelp();
-  return [
-    ...help.visibleArguments(command).flatMap((each) => item(help.argumentTerm(each), help.argumentDescription(each))),
-    ...help
-      .visibleOptions(command)
-      .flatMap((each) => item(help.optionTerm(each), help.optionDescription(each).replace(' (default: [])', ''))),
-  ];
+  return parametersOf(command).flatMap(([term, meaning]) => item(term, meaning));
 }
 
 function description(command: Command, { prose }: Notes): string[] {
@@ -103,7 +110,7 @@ function description(command: Command, { prose }: Notes): string[] {
   return [sentence(command.description()), ...aliases, ...prose];
 }
 
-function descendantsOf(command: Command): Command[] {
+export function descendantsOf(command: Command): Command[] {
   return childrenOf(command).flatMap((child) => [child, ...descendantsOf(child)]);
 }
 

@@ -1,0 +1,66 @@
+/** Generates the manual's reference pages from the code. A test fails if the committed pages differ. */
+import type { Command } from 'commander';
+import { buildProgram } from '../cli/program.js';
+import { Output } from '../cli/shared/output.js';
+import { ownFolders } from '../config/folders.js';
+import { defaultSettings, settingKeys } from '../config/settings.js';
+import { childrenOf, descendantsOf, nameOf, parametersOf, textAfterHelp, usageOf } from './man-pages.js';
+
+/** Matches the descriptions of the options that the page mentions only once. */
+const COMMON_OPTION = /^(display help for command|print JSON|unlock an encrypted pool with the key .*)$/;
+
+/** Escapes the characters that Markdown would take for markup. */
+function plain(text: string): string {
+  return text.replace(/[\\`*_<[|~]/g, '\\$&');
+}
+
+function commandSection(command: Command): string[] {
+  const parameters = parametersOf(command).filter(([, meaning]) => !COMMON_OPTION.test(meaning));
+  const notes = textAfterHelp(command).trim();
+  return [
+    `${command.parent?.parent ? '###' : '##'} ${nameOf(command)}`,
+    `\`${nameOf(command)} ${usageOf(command)}\`: ${plain(command.description())}`,
+    command.aliases().length === 0 ? '' : `Other names: ${command.aliases().join(', ')}.`,
+    parameters.map(([term, meaning]) => `- \`${term}\`: ${plain(meaning)}`).join('\n'),
+    notes === '' ? '' : `\`\`\`text\n${notes}\n\`\`\``,
+  ];
+}
+
+async function commands(): Promise<string[]> {
+  const program = await buildProgram({ folders: ownFolders(), output: new Output() });
+  return [
+    '# Commands',
+    'Every command also takes `--help` and [`--json`](../command-line.md#json). The [exit codes](#ostraka) follow this list.',
+    'A command that opens a pool takes [`--key-file FILE`](../../guides/encryption.md#giving-the-key) for an encrypted one.',
+    childrenOf(program)
+      .map((verb) => `- [\`${verb.name()}\`](#ostraka-${verb.name()}): ${plain(verb.description())}`)
+      .join('\n'),
+    ...[program, ...descendantsOf(program)].flatMap(commandSection),
+  ];
+}
+
+function settings(): string[] {
+  return [
+    '# Settings',
+    '`ostraka settings POOL KEY=VALUE` [changes a setting](../../start/mounting.md#settings), at once unless noted.',
+    ...settingKeys.flatMap((each) => [
+      `## ${each.key}`,
+      `${plain(each.summary.charAt(0).toUpperCase() + each.summary.slice(1))}.`,
+      `Give ${plain(each.values)}. The default is \`${each.format(defaultSettings)}\`.`,
+      each.live ? '' : 'A change takes effect at the next mount.',
+    ]),
+  ];
+}
+
+/** Each generator returns the paragraphs of its page. */
+const generators: Readonly<Record<string, () => string[] | Promise<string[]>>> = { commands, settings };
+
+/** Returns the pages, with their paths from the project's root. */
+export function referencePages(): Promise<{ path: string; text: string }[]> {
+  return Promise.all(
+    Object.entries(generators).map(async ([name, generate]) => {
+      const paragraphs = ['<!-- "npm run docs" generates this page from the code. Do not edit it. -->', ...(await generate())];
+      return { path: `docs/reference/generated/${name}.md`, text: `${paragraphs.filter((each) => each !== '').join('\n\n')}\n` };
+    }),
+  );
+}
