@@ -6,15 +6,10 @@ here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/.."
 . native/node-headers.sh
 
-# A checkout has its own node-gyp. In an installed package, npm provides one.
-gyp() {
-  if [ -x "$here/../node_modules/.bin/node-gyp" ]; then "$here/../node_modules/.bin/node-gyp" "$@"; else npm exec --no -c "node-gyp $*"; fi
-}
-
 # npm may put better-sqlite3 inside this package or next to it. Its header is given in the environment, because gyp's makefiles break on
 # paths with spaces.
 sqlite=$(node -p 'path.dirname(require.resolve("better-sqlite3/package.json"))')/deps/sqlite3
-export CPLUS_INCLUDE_PATH="$sqlite${uv_headers:+:$uv_headers}${CPLUS_INCLUDE_PATH:+:$CPLUS_INCLUDE_PATH}"
+export CPLUS_INCLUDE_PATH="$sqlite${CPLUS_INCLUDE_PATH:+:$CPLUS_INCLUDE_PATH}"
 [ "${OSTRAKA_WERROR:-}" != 1 ] || export CXXFLAGS="-Werror ${CXXFLAGS:-}"
 
 for module in io fuse; do

@@ -12,10 +12,11 @@ if [ -n "$packages" ]; then
   printf '\nostraka cannot be built: %s\n\n' "$(explain_missing)" >&2
   exit 1
 fi
-[ "${1:-}" != check ] && [ "${OSTRAKA_SETUP:-}" != 1 ] || exit 0
+[ "${1:-}" != check ] || exit 0
 
 # The outer make's settings would apply to the builds of the native modules too.
 unset MAKEFLAGS MAKELEVEL MFLAGS
+sh native/sqlite.sh
 sh native/build.sh
 # Development checks the types. Their declarations are not installed here.
 node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null

@@ -1,8 +1,8 @@
 # shellcheck shell=sh
-# Selects the headers of the Node on the PATH, for node-gyp. setup.sh and build.sh source this file.
+# Defines `gyp`, which runs node-gyp with the headers of the Node on the PATH. build.sh and sqlite.sh source this file in the package's
+# folder.
 #
-# Node's own headers are preferred, then those in npm's "nodedir" setting. Without either, node-gyp downloads them. $uv_headers is set if
-# libuv's headers are neither among Node's nor in the compiler's search path, as in a conda environment.
+# Node's own headers are preferred, then those in npm's "nodedir" setting. Without either, node-gyp downloads them.
 
 node_prefix=$(node -p 'path.dirname(path.dirname(process.execPath))')
 node_major=$(node -p 'process.versions.node.split(".")[0]')
@@ -10,8 +10,13 @@ node_major=$(node -p 'process.versions.node.split(".")[0]')
 if grep -qs "define NODE_MAJOR_VERSION $node_major\$" "$node_prefix/include/node/node_version.h"; then
   export npm_config_nodedir="$node_prefix"
 fi
-uv_headers=
+# In a conda environment, libuv's headers are neither among Node's nor in the compiler's search path.
 if [ "${npm_config_nodedir:-/usr}" != /usr ] && ! [ -f "$npm_config_nodedir/include/node/uv.h" ] && [ -f "$npm_config_nodedir/include/uv.h" ]; then
-  # shellcheck disable=SC2034 # build.sh uses it
-  uv_headers=$npm_config_nodedir/include
+  export CPLUS_INCLUDE_PATH="$npm_config_nodedir/include${CPLUS_INCLUDE_PATH:+:$CPLUS_INCLUDE_PATH}"
 fi
+
+# A checkout has its own node-gyp. In an installed package, npm provides one.
+own_gyp=$PWD/node_modules/.bin/node-gyp
+gyp() {
+  if [ -x "$own_gyp" ]; then "$own_gyp" "$@"; else npm exec --no -c "node-gyp $*"; fi
+}

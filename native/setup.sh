@@ -125,30 +125,12 @@ case "${1:-}" in
 esac
 case "${1:-}" in test | long | cluster) unpack etcd etcd etcd-server "holds a cluster's log" ;; esac
 
-. native/node-headers.sh
-if ! [ node_modules/.package-lock.json -nt package-lock.json ] ||
-  ! node -e 'for (const name of ["better-sqlite3", "better-sqlite3-multiple-ciphers"]) new (require(name))(":memory:").close()' \
-    >/dev/null 2>&1; then
+if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   say 'installing npm packages (npm ci)'
-  # This script does the package's own build below, with its types checked.
-  OSTRAKA_SETUP=1 npm ci --include=dev --no-audit --no-fund >&2
+  # The packages' own scripts would compile SQLite twice, and nothing else needs them.
+  npm ci --ignore-scripts --include=dev --no-audit --no-fund >&2
   touch node_modules/.package-lock.json
 fi
 
-sh native/build.sh
-
-# The stamp file holds a checksum of the list of sources, so that the output of a deleted source is removed too.
-sources=$(find src test -name '*.ts' -o -name '*.tsx' -o -name '*.css' | LC_ALL=C sort | cksum)
-if [ "$(cat dist/.built 2>/dev/null || true)" != "$sources" ]; then
-  rm -rf dist
-fi
-if ! [ -f dist/.built ] || [ -n "$(find src test tsconfig.json package-lock.json -newer dist/.built -type f -print -quit)" ]; then
-  say 'building (tsc)'
-  mkdir -p dist
-  touch dist/.building
-  npm run --silent compile
-  # The stamp gets the time at which the build started, so a file that changed during the build is compiled again.
-  printf '%s\n' "$sources" >dist/.built
-  touch -r dist/.building dist/.built
-  rm dist/.building
-fi
+# The builds are independent of each other, and the slowest comes first.
+printf 'native/%s.sh\n' sqlite build typescript | xargs -n 1 -P "$(nproc)" sh || fail 'the build has failed.'

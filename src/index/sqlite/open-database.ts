@@ -1,6 +1,6 @@
 /**
- * Opens an SQLite file. The files of an encrypted pool are opened with better-sqlite3-multiple-ciphers, which has the interface of
- * better-sqlite3 and a copy of SQLite of its own. Each library loads its native module with its first database.
+ * Opens an SQLite file. native/sqlite.sh builds better-sqlite3 with a cipher. If npm built it instead, it has none, and the files of an
+ * encrypted pool are opened with better-sqlite3-multiple-ciphers, which has the same interface.
  */
 import Database from 'better-sqlite3';
 import EncryptingDatabase from 'better-sqlite3-multiple-ciphers';
@@ -32,15 +32,25 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
   return db;
 }
 
+let cipherLibrary: typeof Database | undefined;
+
+/** An SQLite without a cipher ignores `keyStatements`, and would write plain text (I13). */
+function libraryWithCipher(): typeof Database {
+  const db = new Database(':memory:');
+  const hasCipher = db.pragma('cipher', { simple: true }) !== undefined;
+  db.close();
+  return hasCipher ? Database : EncryptingDatabase;
+}
+
 /** The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating error. */
 function connect(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   try {
-    return new (encrypted ? (EncryptingDatabase as unknown as typeof Database) : Database)(path, options);
+    return new (encrypted ? (cipherLibrary ??= libraryWithCipher()) : Database)(path, options);
   } catch (error) {
     if (error instanceof TypeError && error.message.includes('the directory does not exist'))
       throw new OperatingError('EIO', error.message, { path, cause: error });
     if (error instanceof Error && /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message))
-      throw loadFailure(encrypted ? 'better-sqlite3-multiple-ciphers' : 'better-sqlite3', error);
+      throw loadFailure('SQLite', error);
     throw error;
   }
 }

@@ -53,7 +53,10 @@ for (const [name, make] of Object.entries(sources))
     });
     await rm(source, { recursive: true });
 
-    const pool = await TestPool.create(t, { raw: true });
+    // npm builds better-sqlite3 without a cipher, so an encrypted pool needs the other library.
+    const encrypt = name === 'tarball';
+    const pool = await TestPool.create(t, { raw: true, encrypt });
+    const encryption = encrypt ? ['--encrypt', '--key-file', pool.keyFile, '--remember-key-file'] : [];
     const { stdout } = await shell(
       `export PATH=$1/bin:$PATH; pool=$2 mount=$3; shift 3
        ostraka init "$pool" --disk "$@" >&2
@@ -69,8 +72,10 @@ for (const [name, make] of Object.entries(sources))
        ostraka unmount "$pool" >&2
        readlink -f "$(command -v ostraka)"
        ls -A "$mount"`,
-      [prefix, pool.name, pool.mountpoint, ...pool.disks],
+      [prefix, pool.name, pool.mountpoint, ...pool.disks, ...encryption],
       { cwd: home, env: { ...pool.env, NODE_OPTIONS: '' }, limitMs: 300_000 },
     );
     t.equal(stdout, `good\n${prefix}/lib/node_modules/ostraka/bin/ostraka.js\n`);
+    const plain = await shell('grep -rl "SQLite format 3" "$@" || true', pool.disks);
+    t.equal(plain.stdout === '', encrypt, 'only a plain pool has a readable index');
   });
