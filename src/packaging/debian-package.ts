@@ -6,6 +6,7 @@ import type { Command } from 'commander';
 import { packageRoot } from '../base/package-root.js';
 import { completionScript } from '../cli/completion/scripts.js';
 import { manPages } from './man-pages.js';
+import type { PackagedNode } from './packaged-node.js';
 import { addProgramFiles, filesBelow, readManifest, type Licence } from './program-files.js';
 import { addSystemFiles } from './system-files.js';
 import { runTool, Tree } from './tree.js';
@@ -97,14 +98,14 @@ export async function releaseOf(revision: string, env: NodeJS.ProcessEnv): Promi
  * Writes the package into a folder, and returns its path.
  * @param program the command with all verbs
  */
-export async function buildPackage(program: Command, release: Release, folder: string): Promise<string> {
+export async function buildPackage(program: Command, release: Release, node: PackagedNode, folder: string): Promise<string> {
   const architecture = await runTool('dpkg', ['--print-architecture']);
   const path = join(folder, `ostraka_${release.version}_${architecture}.deb`);
   await mkdir(folder, { recursive: true });
   const work = await mkdtemp(join(tmpdir(), 'ostraka-package-'));
   try {
     const tree = new Tree(join(work, 'debian/ostraka'));
-    const { binaries, licences } = await addProgramFiles(tree);
+    const { binaries, licences } = await addProgramFiles(tree, node);
     await addSystemFiles(tree);
     await addCommandHelp(tree, program, release);
     await addDocuments(tree, release, licences);

@@ -5,6 +5,7 @@ import { dirname, join, relative } from 'node:path';
 import { DEBIAN_FOLDER } from '../base/debian-layout.js';
 import { OperatingError } from '../base/errors.js';
 import { packageRoot } from '../base/package-root.js';
+import type { PackagedNode } from './packaged-node.js';
 import { runTool, type Tree } from './tree.js';
 
 /** dpkg unpacks the program here. */
@@ -15,6 +16,11 @@ const INSTALLER = 'prebuild-install';
 
 /** The console's bundle contains these packages. */
 const BUNDLED = ['preact', 'uplot'];
+
+/** The second exists only if npm built the packages itself. */
+const SQLITE_MODULES = ['better-sqlite3', 'better-sqlite3-multiple-ciphers'].map(
+  (name) => `node_modules/${name}/build/Release/better_sqlite3.node`,
+);
 
 /** The files of an npm package that Node or gRPC may load, and the folders that it never does. */
 const LOADED = /\.(js|cjs|mjs|json|proto)$/;
@@ -97,18 +103,28 @@ async function cipherNotices(): Promise<string> {
   return ['Copyright Ulrich Telle and Frank Denis, under the MIT licence. Parts have the following terms.', ...new Set(terms)].join('\n\n');
 }
 
-async function nativeFiles(): Promise<string[]> {
-  const files = ['better-sqlite3', 'better-sqlite3-multiple-ciphers'].map(
-    (name) => `node_modules/${name}/build/Release/better_sqlite3.node`,
-  );
+/** Adds Node and the native modules, and returns their paths in the tree. */
+async function addBinaries(tree: Tree, node: PackagedNode): Promise<string[]> {
+  const at = (file: string): string => join(tree.root, FILES, file);
+  const files = SQLITE_MODULES.filter((file) => node.path === process.execPath && existsSync(join(packageRoot, file)));
   for (const folder of ['native/io/build/Release', 'native/fuse/build/Release'])
     for (const name of await readdir(join(packageRoot, folder)))
       if (/^ostraka(_\w+\.node|-\w+)$/.test(name)) files.push(join(folder, name));
-  return files;
+  for (const file of files) await tree.copy(join(packageRoot, file), join(FILES, file), file.endsWith('.node') ? 0o644 : 0o755);
+  await tree.copy(node.path, join(FILES, 'node'), 0o755);
+  if (node.path !== process.execPath) {
+    // Our own modules use Node-API, but better-sqlite3 works only with the major version of Node that it was built for.
+    const [module = ''] = SQLITE_MODULES;
+    await runTool('sh', [join(packageRoot, 'native/sqlite.sh'), node.path, at(module)]);
+    files.push(module);
+  }
+  const binaries = ['node', ...files].map(at);
+  await runTool('strip', ['--strip-unneeded', '--remove-section=.comment', ...binaries]);
+  return binaries;
 }
 
 /** Adds the program to the tree. Returns the paths of its machine code there, and the licences of the parts that others wrote. */
-export async function addProgramFiles(tree: Tree): Promise<{ binaries: string[]; licences: Licence[] }> {
+export async function addProgramFiles(tree: Tree, node: PackagedNode): Promise<{ binaries: string[]; licences: Licence[] }> {
   const { name, version } = await readManifest(packageRoot);
   await tree.write(join(FILES, 'package.json'), `${JSON.stringify({ name, version, type: 'module' })}\n`);
   let code = '';
@@ -119,27 +135,18 @@ export async function addProgramFiles(tree: Tree): Promise<{ binaries: string[];
     await tree.write(join(FILES, 'dist/src', file), text);
     code += text;
   }
-  const prefix = dirname(dirname(process.execPath));
+  const prefix = dirname(dirname(node.path));
   const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) => join(prefix, path));
   const licences = [
-    await licenceAt(`Node.js ${process.versions.node}`, nodeLicences),
+    await licenceAt(`Node.js ${node.version}`, nodeLicences),
     await licenceAt('xxHash, which is compiled into the native modules', ['/usr/share/doc/libxxhash-dev/copyright']),
     { subject: 'SQLite, which is compiled into better-sqlite3', text: 'SQLite is in the public domain.' },
-    {
-      subject: 'SQLite3 Multiple Ciphers, which is compiled into better-sqlite3-multiple-ciphers',
-      text: await cipherNotices(),
-    },
+    { subject: 'SQLite3 Multiple Ciphers, which encrypts the index', text: await cipherNotices() },
   ];
   for (const folder of await packagesOf(code)) licences.push(await addPackage(tree, folder));
   for (const file of await filesBelow(join(packageRoot, 'dist/web')))
     await tree.copy(join(packageRoot, 'dist/web', file), join(FILES, 'dist/web', file));
   for (const source of BUNDLED.map((each) => join(packageRoot, findPackage(each, '.'))))
     licences.push(await licenceOf(source, await readdir(source)));
-  const native = await nativeFiles();
-  for (const file of native) await tree.copy(join(packageRoot, file), join(FILES, file), file.endsWith('.node') ? 0o644 : 0o755);
-  // better-sqlite3 works only with the major version of Node that it was built for, and Debian 12's Node is too old.
-  await tree.copy(process.execPath, join(FILES, 'node'), 0o755);
-  const binaries = ['node', ...native].map((file) => join(tree.root, FILES, file));
-  await runTool('strip', ['--strip-unneeded', '--remove-section=.comment', ...binaries]);
-  return { binaries, licences };
+  return { binaries: await addBinaries(tree, node), licences };
 }
