@@ -114,7 +114,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
   const linkedLocks = new LinkedLocks(index, clock);
-  metadataStore.guardLocks = lockGuard(metadataStore, linkedLocks, clock);
+  metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks, clock);
   const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
   const files = new Files({ index, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);

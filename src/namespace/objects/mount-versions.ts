@@ -20,7 +20,6 @@ import { isDirectory, isRegular, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket } from '../api/object-store.js';
 import { NEW_FILES_MAX, VERSION_COPY_ATTEMPTS_MAX } from '../limits.js';
-import type { VersionKeeper } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
 import { fileOfDirectory, isKept, newestOlder, putVersion, type History, type KeyChange } from './history.js';
@@ -51,7 +50,7 @@ interface Renamed {
 /** Every change of the extended attributes sets the ctime. */
 const isUnchanged = (a: InodeRow, b: InodeRow): boolean => a.changes === b.changes && sameTime(a.ctime, b.ctime);
 
-export class MountVersions implements VersionKeeper {
+export class MountVersions {
   readonly #options: DraftOptions;
   readonly #history: History;
   /** The copies that wait for their transactions. The requests in progress bound them. */
@@ -75,7 +74,9 @@ export class MountVersions implements VersionKeeper {
 
   /** Must be called before a bucket with versioning is committed or loaded. */
   start(): void {
-    this.#options.metadataStore.versionKeeper = this;
+    const { metadataStore } = this.#options;
+    metadataStore.hooks.keepVersions = (change, unlinked) => (change.inodes.size === 0 ? undefined : this.finish(change, unlinked));
+    metadataStore.withVersionCopies = (transact) => this.#attempt(transact);
   }
 
   /**
@@ -110,7 +111,7 @@ export class MountVersions implements VersionKeeper {
     }, ignoreFailure);
   }
 
-  attempt<T>(transact: () => Awaitable<T>): Awaitable<T> {
+  #attempt<T>(transact: () => Awaitable<T>): Awaitable<T> {
     try {
       const result = transact();
       return result instanceof Promise ? result.catch((error: unknown) => this.#repeat(transact, error)) : result;
@@ -166,11 +167,8 @@ export class MountVersions implements VersionKeeper {
     return copy.draft.takeCopy(change, row);
   }
 
-  finish(change: MetadataTransaction, unlinked: Set<Ino>): Awaitable<void> {
-    return change.inodes.size === 0 ? undefined : this.#finish(change, unlinked);
-  }
-
-  async #finish(change: MetadataTransaction, unlinked: Set<Ino>): Promise<void> {
+  /** Keeps or removes the inodes in `unlinked` too. @throws CopyNeeded */
+  async finish(change: MetadataTransaction, unlinked: Set<Ino>): Promise<void> {
     const { metadataStore, activeInodes, clock } = this.#options;
     const now = clock.now();
     for (const [ino, row] of [...change.inodes]) {

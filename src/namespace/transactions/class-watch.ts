@@ -21,6 +21,7 @@ export interface Watched extends Pick<Transaction, 'get' | 'put' | 'delete'> {
   readonly inodes: ReadonlyMap<number, InodeRow | undefined>;
   readonly classes: ClassSet;
   inode(ino: number): Awaitable<InodeRow | undefined>;
+  before(ino: number): Awaitable<InodeRow | undefined>;
   isInSnapshot(ino: number): boolean;
   onCommit(effect: () => void): void;
 }
@@ -65,8 +66,8 @@ export class ClassWatch {
     this.#blobs.set(ino, (this.#blobs.get(ino) ?? new Set<BlobId>()).add(extent.blob));
   }
 
-  /** @param committed returns an inode's row from before the transaction */
-  finish(committed: (ino: number) => Awaitable<InodeRow | undefined>): Awaitable<void> {
+  finish(): Awaitable<void> {
+    const committed = (ino: number): Awaitable<InodeRow | undefined> => this.change.before(ino);
     const inodes = each(this.change.inodes, ([ino, row]) =>
       row !== undefined && !isRegular(row.mode)
         ? undefined

@@ -27,6 +27,7 @@ import {
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
 import { nameOf } from './entry-names.js';
+import type { InstalledHooks } from './hooks.js';
 import { unrecordedUntilMs, type LinkedLocks } from './linked-locks.js';
 import { isAllowed, isExempt } from './lock-changes.js';
 import { checkNothingLockedBelow, LockedEntries } from './locked-entries.js';
@@ -42,11 +43,7 @@ interface Committed {
 }
 
 /** Returns the function that judges a finished transaction. That throws a LockError to refuse it. */
-export function lockGuard(
-  committed: Committed,
-  linked: LinkedLocks,
-  clock: Pick<Clock, 'now'>,
-): (change: MetadataTransaction) => Awaitable<void> {
+export function lockGuard(committed: Committed, linked: LinkedLocks, clock: Pick<Clock, 'now'>): InstalledHooks['guardLocks'] {
   return (change) => {
     if (!isExempt(change, 'repair')) return new Judgement(change, committed, linked, toMs(clock.now())).run();
     change.onCommit(() => linked.changed());

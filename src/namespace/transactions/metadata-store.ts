@@ -33,6 +33,7 @@ import { featuresOf, restoredEpoch } from '../../index/schema/pool-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { ClassSet } from './class-set.js';
+import { runHooks, type InstalledHooks } from './hooks.js';
 import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
 import { isDirectory } from '../api/modes.js';
@@ -45,13 +46,6 @@ const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
 /** An ETag has room for a change count of 48 bits, and an epoch has 20. */
 const CHANGES_PER_EPOCH = 2 ** 28;
 
-/** Keeps the versions of the files that a transaction changes; see `objects/mount-versions.ts`. */
-export interface VersionKeeper {
-  /** Runs after the body. It must keep or remove the inodes in `unlinked`, and may throw to have `attempt` repeat the transaction. */
-  finish(change: MetadataTransaction, unlinked: Set<number>): Awaitable<void>;
-  attempt<T>(transact: () => Awaitable<T>): Awaitable<T>;
-}
-
 export class MetadataStore {
   readonly index: IndexStore;
   readonly locations: Locations;
@@ -62,16 +56,15 @@ export class MetadataStore {
   readonly buckets = new Map<number, BucketRow>();
   /** The optional features that the pool has used. */
   readonly features = new Set<OptionalFeature>();
-  /** It is undefined until a bucket has versioning. */
-  versionKeeper: VersionKeeper | undefined;
+  /** Repeats a transaction once the copies for its versions are there. It is undefined until a bucket has versioning. */
+  withVersionCopies: (<T>(transact: () => Awaitable<T>) => Awaitable<T>) | undefined;
+  readonly hooks: InstalledHooks = { keepVersions: () => undefined, guardLocks: () => undefined };
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
   onContent: (ino: number) => void = () => undefined;
   /** Called for each name that a commit removed. */
   onNameRemoved: (parent: number, name: string) => void = () => undefined;
-  /** Called at the end of each transaction in a pool with locks. It throws to refuse the transaction (I12). */
-  guardLocks: (change: MetadataTransaction) => Awaitable<void> = () => undefined;
   /** Estimates the references dropped from blobs that are still in use, and so how sparse packs may be. The repacker resets it. */
   partialDrops = 0;
   /** The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents (I14). */
@@ -166,16 +159,12 @@ export class MetadataStore {
    * @throws OperatingError as `IndexStore.transact` does; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
-    if (this.versionKeeper !== undefined) return this.#changeKeeping(this.versionKeeper, body);
-    return this.#mutex.run(() => this.#changeLocked(body, false));
-  }
-
-  #changeKeeping<T>(keeper: VersionKeeper, body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
+    if (this.withVersionCopies === undefined) return this.#mutex.run(() => this.#changeLocked(body, false));
     const keeping = (change: MetadataTransaction): Awaitable<T> => {
       change.unlinked = new Set();
-      return when(body(change), (value) => when(change.unlinked && keeper.finish(change, change.unlinked), () => value));
+      return body(change);
     };
-    return keeper.attempt(() => this.#mutex.run(() => this.#changeLocked(keeping, false)));
+    return this.withVersionCopies(() => this.#mutex.run(() => this.#changeLocked(keeping, false)));
   }
 
   /** Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too, and may end that. */
@@ -200,17 +189,13 @@ export class MetadataStore {
         if (this.#storage.syncBlocked && !cleansUp) throw readOnlyError('EROFS');
         const change = new MetadataTransaction(this, tx);
         last = change;
-        return when(body(change), (value) => when(this.#finish(change), () => value));
+        return when(body(change), (value) => when(runHooks(change, this.hooks), () => value));
       },
       // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under the old version.
       () => {
         this.#apply(must(last, 'the body ran'));
       },
     );
-  }
-
-  #finish(change: MetadataTransaction): Awaitable<void> {
-    return change.writtenKeys === undefined ? change.finish() : when(this.guardLocks(change), () => change.finish());
   }
 
   #apply(change: MetadataTransaction): void {
@@ -232,7 +217,7 @@ export class MetadataStore {
     this.#counters = change.counters;
     this.snapshots.totals = change.snapshotTotals;
     for (const ino of change.contents) this.onContent(ino);
-    change.runEffects();
+    for (const effect of change.effects) effect();
   }
 
   /** Corrects the row of a blob that moved while the row was being committed. If that fails, the next start finds the new places. */

@@ -1,6 +1,6 @@
 /**
  * One transaction of the namespace, used once by the body that `MetadataStore` runs. Inodes, counters, quotas and blob references are
- * collected as objects and written as rows at the end. Reads see the transaction's own writes.
+ * collected as objects and written as rows by `hooks.ts`. Reads see the transaction's own writes.
  *
  * Every row that the transaction writes passes through `put` or `delete`. The index's transaction is private, so there is no other way.
  * Those two methods save the old row if a snapshot shows it.
@@ -113,8 +113,10 @@ export class MetadataTransaction implements Transaction {
   readonly quotas: QuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
-  /** The files that have lost their last link, and that the `VersionKeeper` keeps or removes. It is undefined if none runs. */
+  /** The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook does not run. */
   unlinked: Set<number> | undefined;
+  readonly classWatch: ClassWatch | undefined;
+  readonly effects: (() => void)[] = [];
   readonly #tx: Transaction;
   readonly #metadataStore: CommittedState;
   /** These maps are created on first use, because most transactions need few of them. */
@@ -122,8 +124,6 @@ export class MetadataTransaction implements Transaction {
   #names: Map<string, NameChange> | undefined;
   #registered: Map<BlobId, PendingBlob> | undefined;
   #saver: RowSaver | undefined;
-  readonly #classWatch: ClassWatch | undefined;
-  readonly #effects: (() => void)[] = [];
 
   constructor(metadataStore: CommittedState, tx: Transaction) {
     this.#metadataStore = metadataStore;
@@ -132,7 +132,7 @@ export class MetadataTransaction implements Transaction {
     this.snapshots = metadataStore.snapshots;
     this.snapshotTotals = this.snapshots.totals;
     this.classes = metadataStore.classes;
-    this.#classWatch = this.classes.areUsed ? new ClassWatch(this, metadataStore.locations) : undefined;
+    this.classWatch = this.classes.areUsed ? new ClassWatch(this, metadataStore.locations) : undefined;
     this.quotas = new QuotaChange(metadataStore.quotas);
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
   }
@@ -155,7 +155,7 @@ export class MetadataTransaction implements Transaction {
   put(key: Uint8Array, value: Uint8Array): void {
     this.save(key);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
-    if (key[0] === TABLES.extent) this.#classWatch?.wroteExtent(key, value);
+    if (key[0] === TABLES.extent) this.classWatch?.wroteExtent(key, value);
     this.#tx.put(key, value);
   }
 
@@ -194,6 +194,11 @@ export class MetadataTransaction implements Transaction {
 
   inode(ino: number): Awaitable<InodeRow | undefined> {
     return this.inodes.has(ino) ? this.inodes.get(ino) : this.#committed(ino);
+  }
+
+  /** Returns an inode's row from before the transaction. */
+  before(ino: number): Awaitable<InodeRow | undefined> {
+    return ino < this.#metadataStore.counters.nextIno ? this.#committed(ino) : undefined;
   }
 
   #committed(ino: number): Awaitable<InodeRow | undefined> {
@@ -324,30 +329,12 @@ export class MetadataTransaction implements Transaction {
 
   /** Runs `effect` after the commit, before the lock is released. */
   onCommit(effect: () => void): void {
-    this.#effects.push(effect);
+    this.effects.push(effect);
   }
 
-  /**
-   * Writes the collected rows.
-   * @throws OperatingError EDQUOT
-   */
-  finish(): Awaitable<void> {
-    if (this.#classWatch === undefined) return this.#finish();
-    const { nextIno } = this.#metadataStore.counters;
-    return when(
-      this.#classWatch.finish((ino) => (ino < nextIno ? this.#committed(ino) : undefined)),
-      () => this.#finish(),
-    );
-  }
-
-  #finish(): Awaitable<void> {
-    const isCharged = this.#metadataStore.quotas.size > 0 || this.quotas.rows.size > 0;
-    return when(isCharged ? this.#chargeQuotas() : undefined, () =>
-      when(this.#references && each(this.#references, ([blob, count]) => this.#settle(blob, count)), () => {
-        this.#putRows();
-        return this.#saver?.save(this.#metadataStore.index, this.#tx, this.#mayGrowIndex());
-      }),
-    );
+  /** This method and those below it are for `hooks.ts`. */
+  saveOldRows(): Awaitable<void> {
+    return this.#saver?.save(this.#metadataStore.index, this.#tx, this.#mayGrowIndex());
   }
 
   /**
@@ -360,7 +347,7 @@ export class MetadataTransaction implements Transaction {
     return this.names.size === 0 && (this.contents.length > 0 || !rows.some((row) => row !== undefined && hasName(row)));
   }
 
-  #putRows(): void {
+  putCollectedRows(): void {
     for (const [ino, row] of this.inodes) {
       if (row === undefined) this.delete(inodeKey(ino));
       else this.put(inodeKey(ino), encodeInode(row));
@@ -369,14 +356,19 @@ export class MetadataTransaction implements Transaction {
     if (this.snapshotTotals !== this.snapshots.totals) this.put(snapshotTotalsKey(), encodeSnapshotTotals(this.snapshotTotals));
   }
 
-  #chargeQuotas(): Awaitable<void> {
+  /** Charges the difference between each inode's old and new row, whichever operation caused it. @throws OperatingError EDQUOT */
+  chargeQuotas(): Awaitable<void> {
+    const { quotas } = this;
+    if (!quotas.any && quotas.rows.size === 0) return;
     const charged = each(this.inodes, ([ino, row]) =>
-      when(ino < this.#metadataStore.counters.nextIno ? this.#committed(ino) : undefined, (before) => {
-        this.#charge(ino, before, row);
+      when(this.before(ino), (before) => {
+        if (before?.quota === row?.quota && before?.allocatedBytes === row?.allocatedBytes) return;
+        if (before !== undefined) quotas.charge(before, -1);
+        if (row !== undefined) quotas.charge(row, 1);
+        else if (before?.quota === ino) quotas.clear(ino);
       }),
     );
     return when(charged, () => {
-      const { quotas } = this;
       quotas.finish();
       for (const [quota, row] of quotas.rows) {
         if (row === undefined) this.delete(quotaKey(quota));
@@ -385,21 +377,13 @@ export class MetadataTransaction implements Transaction {
     });
   }
 
-  /** Charges the difference between an inode's old and new row, whichever operation caused it. */
-  #charge(ino: number, before: InodeRow | undefined, row: InodeRow | undefined): void {
-    const { quotas } = this;
-    if (before?.quota === row?.quota && before?.allocatedBytes === row?.allocatedBytes) return;
-    if (before !== undefined) quotas.charge(before, -1);
-    if (row !== undefined) quotas.charge(row, 1);
-    else if (before?.quota === ino) quotas.clear(ino);
+  settleReferences(): Awaitable<void> {
+    return this.#references && each(this.#references, ([blob, count]) => this.#settle(blob, count));
   }
 
   #settle(blob: BlobId, delta: number): Awaitable<void> {
     const registered = this.#registered?.get(blob);
-    if (registered !== undefined) {
-      this.#settleRegistered(registered, delta);
-      return;
-    }
+    if (registered !== undefined) return this.#settleRegistered(registered, delta);
     if (delta === 0) return;
     return when(this.get(referencesKey(blob)), (value) => this.#settleKnown(blob, referencesOf(value), delta));
   }
@@ -418,7 +402,9 @@ export class MetadataTransaction implements Transaction {
       this.put(freeKey(blob, index + 1), encodeLocationRow(encodeLocation(left)));
     });
     this.onCommit(() => {
-      this.#afterRegistration(registered);
+      // If shards moved after this transaction was encoded, a second transaction corrects the row at once.
+      const moved = this.#metadataStore.locations.registered(registered);
+      if (moved !== undefined) this.#metadataStore.fix(registered.location, moved.location);
     });
   }
 
@@ -449,15 +435,5 @@ export class MetadataTransaction implements Transaction {
         this.#metadataStore.locations.forget(blob);
       });
     });
-  }
-
-  #afterRegistration(registered: PendingBlob): void {
-    // If shards moved after this transaction was encoded, a second transaction corrects the row at once.
-    const moved = this.#metadataStore.locations.registered(registered);
-    if (moved !== undefined) this.#metadataStore.fix(registered.location, moved.location);
-  }
-
-  runEffects(): void {
-    for (const effect of this.#effects) effect();
   }
 }

@@ -61,7 +61,7 @@ export const versionMutations = {
   'free a deleted version': replacing(History.prototype, 'destroy', () => async () => undefined),
   'guard locks in each transaction': {
     namespace: (namespace) => {
-      Object.assign(namespace.metadataStore, { guardLocks: () => undefined });
+      namespace.metadataStore.hooks.guardLocks = () => undefined;
       return namespace;
     },
   },

@@ -1,0 +1,33 @@
+/** The hooks that run between the body of every transaction and its commit, so that no operation can bypass one. */
+import type { Awaitable } from '../../base/async/awaitable.js';
+import type { MetadataTransaction } from './metadata-transaction.js';
+
+/** The hooks that need other components of the namespace, which install them. */
+export interface InstalledHooks {
+  keepVersions(change: MetadataTransaction, unlinked: Set<number>): Awaitable<void>;
+  guardLocks(change: MetadataTransaction): Awaitable<void>;
+}
+
+/** A hook sees what the body and the hooks above it wrote, and throws to refuse the transaction. Each stands below all that it must see. */
+const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) => Awaitable<void>)[] = [
+  // Keeping a version changes inodes, names and content as an operation does, and all other hooks must see that.
+  (change, installed) => change.unlinked && installed.keepVersions(change, change.unlinked),
+  // A locked file is refused with EPERM before a quota can fail with EDQUOT. No later hook changes an inode, a name or content (I12).
+  (change, installed) => change.writtenKeys && installed.guardLocks(change),
+  // These three do not depend on each other.
+  (change) => change.classWatch?.finish(),
+  (change) => change.chargeQuotas(),
+  (change) => change.settleReferences(),
+  // The hooks above compare each inode with its old row, which this one replaces.
+  (change) => change.putCollectedRows(),
+  // A snapshot needs the old value of every row that is written, so no hook may write a row after this one.
+  (change) => change.saveOldRows(),
+];
+
+/** It makes no promise unless a hook waits. */
+export function runHooks(change: MetadataTransaction, installed: InstalledHooks, next = 0): Awaitable<void> {
+  while (next < HOOKS.length) {
+    const done = HOOKS[next++]?.(change, installed);
+    if (done instanceof Promise) return done.then(() => runHooks(change, installed, next));
+  }
+}
