@@ -2,19 +2,19 @@
  * Serves the mounts of all nodes from a partition's daemon. Like an S3 response, an answer leaves only when all that the call may have seen
  * or changed is durable and the leadership is confirmed.
  */
-import { once } from 'node:events';
-import { chmod, rm } from 'node:fs/promises';
 import { createServer, type Socket } from 'node:net';
-import { serialize } from 'node:v8';
+import { deserialize, serialize } from 'node:v8';
 import * as v from 'valibot';
 import { Background } from '../../base/async/background.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Describe } from '../../frontend/api/mount.js';
 import type { Namespace } from '../../namespace/api/namespace.js';
-import { FILE_CALLS_MAX } from './limits.js';
+import { CompatibleStream } from '../peers/older-framing.js';
+import { listenLocally } from '../peers/wire.js';
+import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX } from './limits.js';
 import { MountCalls } from './mount-calls.js';
-import { FILES_VERSION, receiveMessages, sendMessage, type Answer, type Hello } from './protocol.js';
+import { FILES_VERSION, type Answer, type Hello } from './protocol.js';
 
 export interface FileServerOptions {
   /** The Unix socket. */
@@ -63,7 +63,10 @@ class Connection {
   ) {
     this.#running = new Background(options.log);
     this.ended = new Promise((resolve) => socket.on('close', resolve)).then(() => this.#running.idle()).then(() => this.#calls?.end());
-    receiveMessages(socket, (number, value) => this.#take(number, value));
+    socket.on('error', () => socket.destroy());
+    void this.#serve()
+      .catch(ignoreFailure)
+      .finally(() => socket.destroy());
   }
 
   async stop(): Promise<void> {
@@ -74,14 +77,22 @@ class Connection {
     this.socket.unref().destroySoon();
   }
 
-  #take(number: number, value: unknown): void {
-    const call = v.safeParse(callSchema, value);
-    if (!call.success || ++this.#inFlight > FILE_CALLS_MAX + 1) return void this.socket.destroy();
-    const answered = this.#answer(...call.output).then((answer) => {
-      this.#inFlight--;
-      if (this.socket.writable) sendMessage(this.socket, number, serialize(answer));
-    });
-    if (!this.#stopping) this.#running.track(answered);
+  /** Returns or fails at the first message that is no call. */
+  async #serve(): Promise<void> {
+    const messages = new CompatibleStream(this.socket, FILE_MESSAGE_BYTES_MAX, 8);
+    let written = Promise.resolve();
+    for (;;) {
+      // A mount that reads no answers gets no further calls served.
+      if (this.socket.writableLength > FILE_MESSAGE_BYTES_MAX) await written;
+      const { call, payload } = await messages.read();
+      const given = v.safeParse(callSchema, deserialize(payload));
+      if (!given.success || this.socket.destroyed || ++this.#inFlight > FILE_CALLS_MAX + 1) return;
+      const answered = this.#answer(...given.output).then((answer) => {
+        this.#inFlight--;
+        written = messages.write({ call, payload: serialize(answer) });
+      });
+      if (!this.#stopping) this.#running.track(answered);
+    }
   }
 
   async #answer(name: string, given: unknown[]): Promise<Answer> {
@@ -118,22 +129,13 @@ class Connection {
 
 /** @throws OperatingError if the socket cannot be created */
 export async function serveFiles(options: FileServerOptions): Promise<FileServer> {
-  const { path } = options;
   const connections = new Set<Connection>();
   const server = createServer((socket) => {
     const connection = new Connection(socket, options);
     connections.add(connection);
     void connection.ended.then(() => connections.delete(connection));
   });
-  try {
-    await rm(path, { force: true });
-    await once(server.listen(path), 'listening');
-    await chmod(path, 0o600);
-  } catch (error) {
-    server.close();
-    throw asOperatingError(error, { path });
-  }
-  server.on('error', ignoreFailure);
+  await listenLocally(server, options.path);
   return {
     async close() {
       server.close();

@@ -1,13 +1,14 @@
 /** A mount's connection to its partition's leader. It connects again after a change of leader, and repeats the calls that allow it. */
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import { serialize } from 'node:v8';
+import { deserialize, serialize } from 'node:v8';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { RETRY_MS_MAX, RETRY_MS_MIN } from '../peers/limits.js';
+import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
-import { FILE_CALLS_MAX, LEADER_WAIT_MS } from './limits.js';
-import { FILES_SERVICE, FILES_VERSION, receiveMessages, sendMessage, type Answer, type FileCalls, type Hello } from './protocol.js';
+import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX, LEADER_WAIT_MS } from './limits.js';
+import { FILES_SERVICE, FILES_VERSION, type Answer, type FileCalls, type Hello } from './protocol.js';
 
 /** Encodes a call. It copies the arguments, which may lie in the memory of a kernel request. */
 export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: Parameters<FileCalls[Name]>): Buffer {
@@ -18,6 +19,7 @@ export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: P
 export class Session {
   /** The mount is on the leader's node. */
   writable = false;
+  readonly #messages: CompatibleStream;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
   #lastCall = 0;
   #ended = false;
@@ -26,15 +28,23 @@ export class Session {
     readonly socket: Socket,
     onEnd: (session: Session) => void,
   ) {
-    receiveMessages(socket, (call, answer) => {
-      this.#waiting.get(call)?.(answer as Answer);
-      this.#waiting.delete(call);
-    });
+    this.#messages = new CompatibleStream(socket, FILE_MESSAGE_BYTES_MAX, 8);
+    void this.#receive()
+      .catch(ignoreFailure)
+      .finally(() => socket.destroy());
     socket.on('close', () => {
       this.#ended = true;
       onEnd(this);
       for (const resolve of this.#waiting.values()) resolve({ again: 'the connection to the leader was closed', ran: true });
     });
+  }
+
+  async #receive(): Promise<never> {
+    for (;;) {
+      const { call, payload } = await this.#messages.read();
+      this.#waiting.get(call)?.(deserialize(payload) as Answer);
+      this.#waiting.delete(call);
+    }
   }
 
   get ended(): boolean {
@@ -45,7 +55,7 @@ export class Session {
   ask(call: Buffer): Promise<Answer> {
     if (!this.socket.writable) return Promise.resolve({ again: 'the connection to the leader was closed', ran: false });
     this.#lastCall = (this.#lastCall + 1) >>> 0;
-    sendMessage(this.socket, this.#lastCall, call);
+    void this.#messages.write({ call: this.#lastCall, payload: call });
     return new Promise((resolve) => this.#waiting.set(this.#lastCall, resolve));
   }
 }

@@ -1,15 +1,11 @@
-/** The calls that a mount makes to its partition's leader, and their framing. README.md describes the design. */
-import { Buffer } from 'node:buffer';
-import type { Socket } from 'node:net';
-import { deserialize } from 'node:v8';
-import { crashOnBug, type ErrnoName } from '../../base/errors.js';
+/** The calls that a mount makes to its partition's leader. README.md describes the design. */
+import type { Buffer } from 'node:buffer';
+import type { ErrnoName } from '../../base/errors.js';
 import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../namespace/api/namespace.js';
 import type { FileSystemStatus, Handle, Ino, OpenPlace, RenameFlags } from '../../namespace/api/namespace.js';
-import { FILE_MESSAGE_BYTES_MAX } from './limits.js';
 
 export const FILES_SERVICE = 'files';
 export const FILES_VERSION = 1;
-const HEADER_BYTES = 8;
 
 export type SentCaller = Pick<Caller, 'uid' | 'gid' | 'pid' | 'umask' | 'contexts' | 'writesFromCache'>;
 
@@ -71,43 +67,3 @@ export type Answer =
   | { readonly code: ErrnoName; readonly message: string }
   /** The leader is stopping and has not run the call, or it has run the call and could not confirm its leadership. */
   | { readonly again: string; readonly ran: boolean };
-
-/** Sends a message: its length and the number of its call (4 bytes each, big endian), and then a value in V8's serialisation. */
-export function sendMessage(socket: Socket, call: number, body: Buffer): void {
-  const header = Buffer.allocUnsafe(HEADER_BYTES);
-  header.writeUInt32BE(body.length);
-  header.writeUInt32BE(call, 4);
-  socket.cork();
-  socket.write(header);
-  socket.write(body);
-  socket.uncork();
-}
-
-/** Passes each message to `take`. Anything that is no message ends the connection. */
-export function receiveMessages(socket: Socket, take: (call: number, value: unknown) => void): void {
-  let pieces: Buffer[] = [];
-  let bytes = 0;
-  const decode = (message: Buffer): unknown => {
-    try {
-      return deserialize(message.subarray(HEADER_BYTES));
-    } catch (thrown) {
-      crashOnBug(thrown);
-      return void socket.destroy();
-    }
-  };
-  socket.on('error', () => socket.destroy()).on('end', () => socket.destroy());
-  socket.on('data', (data: Buffer) => {
-    pieces.push(data);
-    for (bytes += data.length; bytes >= HEADER_BYTES && !socket.destroyed;) {
-      const messageBytes = HEADER_BYTES + Buffer.concat(pieces, HEADER_BYTES).readUInt32BE();
-      if (messageBytes > FILE_MESSAGE_BYTES_MAX) socket.destroy();
-      if (bytes < messageBytes) return;
-      const all = pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces);
-      bytes -= messageBytes;
-      pieces = bytes === 0 ? [] : [all.subarray(messageBytes)];
-      const value = decode(all.subarray(0, messageBytes));
-      if (value !== undefined) take(all.readUInt32BE(4), value);
-    }
-  });
-  socket.resume();
-}

@@ -1,10 +1,4 @@
-/**
- * Calls between the leaders of two partitions. A message is its length (4 bytes, big endian) and a value in V8's serialisation, which
- * carries maps and buffers. A connection has one call at a time.
- */
-import { Buffer } from 'node:buffer';
-import { once } from 'node:events';
-import { chmod, rm } from 'node:fs/promises';
+/** Calls between the leaders of two partitions. A payload is in V8's serialisation, and a connection has one call at a time. */
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import { Background } from '../../base/async/background.js';
@@ -13,7 +7,9 @@ import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from 
 import type { Log } from '../../base/log.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
+import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
+import { listenLocally } from '../peers/wire.js';
 import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
 
 export const CALL_SERVICE = 'partition';
@@ -31,35 +27,7 @@ interface Failure {
 /** `again` means that the server is stopping, and has not run the call. */
 type Answer = { readonly ok: unknown } | { readonly failure: Failure } | { readonly again: true };
 
-function send(socket: Socket, value: unknown): void {
-  const body = serialize(value);
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(body.length);
-  socket.cork();
-  socket.write(length);
-  socket.write(body);
-  socket.uncork();
-}
-
-/** @throws OperatingError ECONNRESET */
-function receive(socket: Socket): Promise<unknown> {
-  return new Promise<Buffer>((resolve, reject) => {
-    const pieces: Buffer[] = [];
-    let [bytes, wantedBytes] = [0, Infinity];
-    const fail = (): void => reject(new OperatingError('ECONNRESET', socket.errored?.message ?? 'the connection was closed'));
-    const add = (data: Buffer): void => {
-      pieces.push(data);
-      bytes += data.length;
-      if (wantedBytes === Infinity && bytes >= 4) wantedBytes = 4 + Buffer.concat(pieces, 4).readUInt32BE();
-      if (bytes > MESSAGE_BYTES_MAX || bytes > wantedBytes) socket.destroy();
-      if (bytes !== wantedBytes) return;
-      socket.off('data', add).off('close', fail);
-      resolve(Buffer.concat(pieces).subarray(4));
-    };
-    if (socket.destroyed) fail();
-    else socket.on('data', add).on('close', fail).resume();
-  }).then((body): unknown => deserialize(body));
-}
+const messagesOf = (socket: Socket): CompatibleStream => new CompatibleStream(socket, MESSAGE_BYTES_MAX, 4);
 
 export interface CallServer {
   /** Finishes the calls in progress. */
@@ -80,10 +48,12 @@ export async function serveCalls<M extends Methods<M>>(path: string, methods: M,
     }
   };
   const serve = async (socket: Socket): Promise<void> => {
-    for (;;) {
-      const answered = answer((await receive(socket)) as Parameters<typeof answer>[0]).then((value) => send(socket, value));
+    for (const messages = messagesOf(socket); ;) {
+      const { call, payload } = await messages.read();
+      const answered = answer(deserialize(payload) as Parameters<typeof answer>[0]);
+      const written = answered.then((value) => messages.write({ call, payload: serialize(value) }));
       running.track(answered);
-      await answered;
+      await written;
     }
   };
   const server = createServer((socket) => {
@@ -92,14 +62,7 @@ export async function serveCalls<M extends Methods<M>>(path: string, methods: M,
       .catch(ignoreFailure)
       .finally(() => socket.destroy());
   });
-  try {
-    await rm(path, { force: true });
-    await once(server.listen(path), 'listening');
-    await chmod(path, 0o600);
-  } catch (error) {
-    throw asOperatingError(error, { path });
-  }
-  server.on('error', ignoreFailure);
+  await listenLocally(server, path);
   return {
     async close() {
       server.close();
@@ -112,6 +75,7 @@ export async function serveCalls<M extends Methods<M>>(path: string, methods: M,
 export class Caller<M extends Methods<M>> {
   /** For each partition, the idle connections, each with the cancellation of its expiry. */
   readonly #idle = new Map<number, Map<Socket, () => void>>();
+  readonly #streams = new WeakMap<Socket, CompatibleStream>();
 
   constructor(private readonly peers: Peers) {}
 
@@ -133,8 +97,10 @@ export class Caller<M extends Methods<M>> {
       let reason = 'the leader is stopping';
       try {
         socket = this.#takeIdle(partition) ?? (await this.peers.attempt(partition, CALL_SERVICE));
-        send(socket, { name, argument });
-        answer = (await receive(socket)) as Answer;
+        const messages = this.#streams.get(socket) ?? messagesOf(socket);
+        this.#streams.set(socket, messages);
+        await messages.write({ call: 0, payload: serialize({ name, argument }) });
+        answer = deserialize((await messages.read()).payload) as Answer;
       } catch (thrown) {
         reason = asOperatingError(thrown).message;
         if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX))

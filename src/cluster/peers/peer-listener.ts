@@ -4,10 +4,11 @@ import { once } from 'node:events';
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Clock } from '../../base/async/clock.js';
+import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { FIRST_LINE_BYTES_MAX, HANDSHAKE_MS, HANDSHAKES_MAX, KEEP_ALIVE_MS, PEER_CONNECTIONS_MAX, STRANGER_LOG_MS } from './limits.js';
-import { ACCEPTED, connectLocally, NOT_SERVED, PSK_IDENTITY, readLine, TLS_OPTIONS, type SocketOf } from './wire.js';
+import { ACCEPTED, connectLocally, NOT_SERVED, PSK_IDENTITY, TLS_OPTIONS, type SocketOf } from './wire.js';
 
 export interface PeerListenerOptions {
   readonly host: string;
@@ -96,7 +97,8 @@ class Listener implements PeerListener {
   async #serve(peer: TLSSocket): Promise<void> {
     const ends = endsOf(peer);
     peer.on('error', () => peer.destroy());
-    const [, partition, service] = /^(\d{1,5}) ([a-z][a-z\d-]*)$/.exec(await readLine(peer, FIRST_LINE_BYTES_MAX)) ?? [];
+    const line = await MessageStream.firstLine(peer, FIRST_LINE_BYTES_MAX);
+    const [, partition, service] = /^(\d{1,5}) ([a-z][a-z\d-]*)$/.exec(line) ?? [];
     const path = service === undefined ? undefined : this.options.socketOf(Number(partition), service);
     const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreFailure);
     if (local === undefined || peer.destroyed) {

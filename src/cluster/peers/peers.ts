@@ -3,11 +3,12 @@ import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { connect } from 'node:tls';
 import { systemClock, type Cancel, type Clock } from '../../base/async/clock.js';
+import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
 import { Hold } from './hold.js';
 import { CUT_OFF_MS, FIRST_LINE_BYTES_MAX, FORMER_LEADER_MS, HANDSHAKE_MS, KEEP_ALIVE_MS, STREAM_CHECK_MS } from './limits.js';
-import { ACCEPTED, connectLocally, PSK_IDENTITY, readLine, TLS_OPTIONS, type SocketOf } from './wire.js';
+import { ACCEPTED, connectLocally, PSK_IDENTITY, TLS_OPTIONS, type SocketOf } from './wire.js';
 
 export interface PeersOptions {
   readonly view: ClusterView;
@@ -98,7 +99,7 @@ export class Peers {
     this.#track(socket, partition, name);
     const cancel = this.clock.after(HANDSHAKE_MS, () => socket.destroy(new Error('it did not answer in time')));
     try {
-      if ((await readLine(socket, FIRST_LINE_BYTES_MAX)) === ACCEPTED) return socket;
+      if ((await MessageStream.firstLine(socket, FIRST_LINE_BYTES_MAX)) === ACCEPTED) return socket;
       throw new OperatingError('ENOTCONN', `it does not serve partition ${partition}`);
     } catch (error) {
       socket.destroy();

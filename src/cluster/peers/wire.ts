@@ -1,8 +1,8 @@
 /** What both ends of a connection between nodes agree on. README.md describes the protocol. */
-import { Buffer } from 'node:buffer';
-import { connect, type Socket } from 'node:net';
-import type { Duplex } from 'node:stream';
-import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { once } from 'node:events';
+import { chmod, rm } from 'node:fs/promises';
+import { connect, type Server, type Socket } from 'node:net';
+import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 
 /** OpenSSL's SSL_OP_NO_TICKET. With a session ticket, a removed node could connect without the current secret. */
 const NO_TICKETS = 0x4000;
@@ -15,31 +15,17 @@ export const NOT_SERVED = 'absent';
 /** Returns the path of the Unix socket at which this node serves a partition, if it does. `service` is a word in lower case. */
 export type SocketOf = (partition: number, service: string) => string | undefined;
 
-/** Reads one line, and leaves what follows in the stream, which does not flow afterwards. @throws OperatingError ECONNRESET, EPROTO */
-export function readLine(stream: Duplex, bytesMax: number): Promise<string> {
-  return new Promise((resolve, reject) => {
-    let text = '';
-    const stop = (): Duplex => stream.off('readable', read).off('end', fail).off('close', fail);
-    const fail = (): void => {
-      stop();
-      reject(new OperatingError('ECONNRESET', stream.errored?.message ?? 'the connection was closed', { cause: stream.errored }));
-    };
-    const read = (): void => {
-      const data = stream.read() as Buffer | null;
-      if (data === null) return;
-      const end = data.indexOf('\n');
-      text += data.toString('latin1', 0, Math.min(end < 0 ? data.length : end, bytesMax + 1));
-      if (end < 0 && text.length <= bytesMax) return;
-      stop();
-      if (text.length > bytesMax) reject(new OperatingError('EPROTO', 'the peer speaks another protocol'));
-      else {
-        if (end + 1 < data.length) stream.unshift(Buffer.from(data.subarray(end + 1)));
-        resolve(text);
-      }
-    };
-    if (stream.destroyed) fail();
-    else stream.on('readable', read).on('end', fail).on('close', fail);
-  });
+/** Listens on a Unix socket that only this user can reach. @throws OperatingError */
+export async function listenLocally(server: Server, path: string): Promise<void> {
+  try {
+    await rm(path, { force: true });
+    await once(server.listen(path), 'listening');
+    await chmod(path, 0o600);
+  } catch (error) {
+    server.close();
+    throw asOperatingError(error, { path });
+  }
+  server.on('error', ignoreFailure);
 }
 
 /** Connects to a Unix socket. A later error closes the socket, and needs no listener. @throws OperatingError */

@@ -1,7 +1,7 @@
 /** Opens connections to the partitions' S3 servers, and keeps them between requests. */
 import type { Cancel } from '../../base/async/clock.js';
+import { MessageStream } from '../../base/async/message-stream.js';
 import type { Peers } from '../peers/peers.js';
-import { readLine } from '../peers/wire.js';
 import { LeaderConnection } from './leader-connection.js';
 import { GREETING_BYTES_MAX, GREETING_MS, IDLE_CONNECTION_MS, IDLE_CONNECTIONS_MAX } from './limits.js';
 
@@ -30,7 +30,7 @@ export class ConnectionPool {
     const socket = await peers.attempt(partition, this.service);
     const cancel = peers.clock.after(GREETING_MS, () => socket.destroy());
     try {
-      return new LeaderConnection(socket, partition, await readLine(socket, GREETING_BYTES_MAX));
+      return new LeaderConnection(socket, partition, await MessageStream.firstLine(socket, GREETING_BYTES_MAX));
     } catch (error) {
       socket.destroy();
       throw error;

@@ -8,7 +8,7 @@ import { connect as connectTls, createServer as createTlsServer, type TLSSocket 
 import t, { type Test } from 'tap';
 import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
 import { Peers } from '../../../src/cluster/peers/peers.js';
-import { readLine } from '../../../src/cluster/peers/wire.js';
+import { MessageStream } from '../../../src/base/async/message-stream.js';
 import { JumpingClock, ManualView, SECRET, selfSigned } from '../../support/cluster/routing-rig.js';
 
 const host = '127.0.0.1';
@@ -94,7 +94,7 @@ t.test('a stream to a former leader ends, but not before its data is read', asyn
   await once(unread, 'readable');
   view.set(0, undefined);
   await new Promise((resolve) => idle.on('close', resolve));
-  t.equal(await readLine(unread, 10), 'late');
+  t.equal(await MessageStream.firstLine(unread, 10), 'late');
 });
 
 t.test('a connection waits for a leader, for a bounded time', async (t) => {
