@@ -34,6 +34,7 @@ import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../transaction
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { defaultAclOf, type Directories, directory, fresh, grown, target as targetOf } from '../tree/directories.js';
 import { admitsOnly, directoriesUpTo, isOrdinaryPath, madePrivate } from '../tree/private-paths.js';
+import { restoreAccess } from '../tree/restored-access.js';
 import type { Xattrs } from '../tree/xattrs.js';
 import {
   deleteVersion,
@@ -117,7 +118,7 @@ export async function makeDirectory(
 }
 
 /** Makes the missing directories for the first `count` names of a path, and returns the last directory. */
-async function makeDirectories({ change, now }: KeyChange, { names, parents }: Walk, count: number, owner: Owner): Promise<Ino> {
+export async function makeDirectories({ change, now }: KeyChange, { names, parents }: Walk, count: number, owner: Owner): Promise<Ino> {
   let parent = must(parents.at(-1), 'a walk begins at the bucket');
   for (const name of names.slice(parents.length - 1, count))
     parent = (await makeDirectory(change, { parent, name }, owner, now, INODE_IMPLICIT)).ino;
@@ -255,8 +256,9 @@ export class KeyTree {
     if (current?.row.version === version) {
       precondition?.(summaryOf(key, current.row));
       await this.#unname(at, current);
-      if (!isDirectory(current.row.mode)) await this.history.destroy(at, current.row, bypassGovernance);
-      await this.#promote(at);
+      const file = isDirectory(current.row.mode) ? undefined : current.row;
+      await this.#promote(at, file);
+      if (file !== undefined) await this.history.destroy(at, file, bypassGovernance);
       await this.#prune(at, current);
       return { existed: true, marker: undefined };
     }
@@ -268,15 +270,21 @@ export class KeyTree {
     return { existed: true, marker: older.ino === 0 ? version : undefined };
   }
 
-  /** Makes the newest older version of a key without a file the current one, unless it is a delete marker. */
-  async #promote(at: KeyChange): Promise<void> {
+  /**
+   * Makes the newest older version of a key without a file the current one, unless it is a delete marker.
+   * @param replaced the file that was current, whose permissions limit those of the version
+   */
+  async #promote(at: KeyChange, replaced?: InodeRow): Promise<void> {
     const { change, bucket, key } = at;
     const newest = await newestOlder(change, bucket.directory, key);
     if (newest === undefined || newest.ino === 0) return;
     const row = await inodeOfVersion(change, newest);
     deleteVersion(change, newest);
     allowDespiteLock(change, row.ino, 'versioning');
-    const current = changedInode(row, { flags: row.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
+    const limits = replaced && { present: [replaced], isExposed: false, keepsS3Acl: true };
+    const { row: limited } = await restoreAccess(change, change, { source: row, row }, limits);
+    this.xattrs.changedBy(change, row.ino);
+    const current = changedInode(limited, { flags: limited.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
     await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), current, (row.flags & INODE_ORDINARY_PATH) !== 0);
   }
 

@@ -7,7 +7,7 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { xattrKey, xattrRange } from '../../index/schema/tables.js';
-import { ACCESS_ACL, aclWithin, aclWithMode, decodeAcl, DEFAULT_ACL, encodeAcl, modeWithAcl, type Acl, type Grants } from '../api/acl.js';
+import { ACCESS_ACL, aclWithin, aclWithMode, CAPABILITY, decodeAcl, DEFAULT_ACL, encodeAcl, modeWithAcl, type Acl, type Grants } from '../api/acl.js';
 import { sameTime } from '../api/file-clock.js';
 import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
@@ -15,7 +15,6 @@ import type { Omission } from '../api/snapshots.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { xattrOf } from './private-paths.js';
 
-const CAPABILITY = 'security.capability';
 const STICKY = 0o1000;
 /** The extended attributes that grant access. They are written together with the mode. */
 export const ACCESS_XATTRS: readonly string[] = [ACCESS_ACL, DEFAULT_ACL, CAPABILITY, S3_ACL_XATTR];
@@ -34,6 +33,8 @@ export interface Limits {
   readonly present: readonly InodeRow[];
   /** True if the file had a private directory above it, which it lacks now. */
   readonly isExposed: boolean;
+  /** True for a version that stays the same one, so that S3 grants access by its ACL already. */
+  readonly keepsS3Acl?: boolean;
 }
 
 async function accessOf(from: Pick<IndexStore, 'get'>, row: InodeRow): Promise<Access> {
@@ -112,7 +113,7 @@ export async function restoreAccess(
       limit(access, present, isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0));
       keepsS3Acl &&= isEqual(old.xattrs.get(S3_ACL_XATTR), present.xattrs.get(S3_ACL_XATTR));
     }
-    if (!keepsS3Acl) access.xattrs.set(S3_ACL_XATTR, undefined);
+    if (!keepsS3Acl && limits.keepsS3Acl !== true) access.xattrs.set(S3_ACL_XATTR, undefined);
     if (limits.isExposed) {
       const { acl } = grantsOf(access);
       access.mode &= ~0o077;

@@ -1,7 +1,8 @@
 /** Tests that a version which becomes current again is not open to users whom its directories kept out. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { ACCESS_ACL, decodeAcl, encodeAcl, modeWithAcl } from '../../../src/namespace/api/acl.js';
+import { ACCESS_ACL, CAPABILITY, decodeAcl, encodeAcl, modeWithAcl } from '../../../src/namespace/api/acl.js';
+import { ACL_ENTRY } from '../../../src/namespace/api/object-store.js';
 import { checkRows } from '../check.js';
 import { root, type Test } from '../fixture.js';
 import { VersionRig } from './version-fixture.js';
@@ -84,4 +85,22 @@ for (const isDeleted of [false, true])
     if (isDeleted) await rig.unlink(KEY);
     await rig.store.versions.restore(rig.bucket, KEY, must(first, 'it has an id'));
     test.match(await modes(rig), / 600$/);
+  });
+
+for (const isLocked of [false, true])
+  void t.test(`deleting the current version undoes no tightening of ${isLocked ? 'a locked' : 'an'} earlier one`, async (test) => {
+    const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
+    const { namespace, store, bucket, s3 } = rig;
+    await s3.put(KEY, 'first', { metadata: new Map([[ACL_ENTRY, 'its own']]) });
+    const ino = await s3.existing(KEY);
+    await namespace.setattr(ino, { mode: 0o4755 }, root);
+    await namespace.setxattr(ino, CAPABILITY, Buffer.alloc(20), 0, root);
+    if (isLocked) await store.versions.lock(bucket, KEY, { legalHold: true });
+    await s3.put(KEY, 'second');
+    await namespace.setattr(await s3.existing(KEY), { mode: 0o640 }, root);
+    await store.delete(bucket, KEY, { version: (await rig.ids(KEY))[0] });
+    await checkRows(s3.pool.index);
+    test.same([await rig.history(KEY), (await namespace.getattr(ino)).mode & 0o7777], [['first'], 0o740]);
+    test.equal(await namespace.getxattr(ino, CAPABILITY), undefined);
+    test.equal((await store.head(bucket, KEY))?.metadata.get(ACL_ENTRY), 'its own', 'S3 gives each version its own ACL');
   });
