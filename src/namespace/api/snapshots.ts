@@ -57,7 +57,7 @@ export interface RestoreProgress {
 export interface Omission {
   readonly path: readonly string[];
   readonly kind:
-    'permissions' | 's3-acl' | 'lock' | 'bucket' | 'bucket-setting' | 'version' | 'quota' | 'storage-class' | 'not-in-snapshot';
+    'permissions' | 's3-acl' | 'lock' | 'bucket' | 'bucket-setting' | 'version' | 'quota' | 'storage-class' | 'path' | 'not-in-snapshot';
   /** Says what is missing, and why. */
   readonly reason: string;
 }

@@ -1,13 +1,16 @@
 /** Decides whether a file has changed between two states, without reading its content, and whether one is a copy of another. */
 import { Buffer } from 'node:buffer';
+import { orElse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
-import { keyAfter } from '../../index/kv/keys.js';
+import { pages } from '../../index/kv/pages.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { hasCustomerKey } from '../../index/schema/object-rows.js';
-import { xattrRange } from '../../index/schema/tables.js';
+import { parseXattrKey, xattrRange } from '../../index/schema/tables.js';
 import { sameTime } from '../api/file-clock.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../api/modes.js';
 import type { Snapshot } from '../api/snapshots.js';
+import { summaryOf } from '../objects/key-lookup.js';
+import { ACCESS_XATTRS } from '../tree/restored-access.js';
 import type { SavedState } from './saved-state.js';
 import { SnapshotFiles, type SnapshotFilesOptions } from './snapshot-tree.js';
 
@@ -26,7 +29,7 @@ export async function hasChanged(before: Seen, after: Seen): Promise<boolean> {
     // A program can set the time back after a write.
     if ((await before.state.firstSaving(a)) < after.state.id) return true;
   }
-  return ((a.flags | b.flags) & INODE_HAS_XATTRS) !== 0 && haveOtherXattrs(before.state, after.state, a.ino);
+  return haveOtherXattrs(before, after);
 }
 
 /** Returns true if a live file that cannot change has the content and the time of a file in a snapshot. It reads both. */
@@ -45,12 +48,27 @@ export async function isCopyOf(options: SnapshotFilesOptions, snapshot: Snapshot
   return source.rdev === row.rdev;
 }
 
-async function haveOtherXattrs(before: SavedState, after: SavedState, ino: number): Promise<boolean> {
-  for (let range = xattrRange(ino); ;) {
-    const [a, b] = [await before.scan(range), await after.scan(range)];
-    if (a.length !== b.length || a.some(({ key, value }, at) => b[at]?.key.equals(key) !== true || !b[at].value.equals(value))) return true;
-    const last = a.at(-1);
-    if (last === undefined || a.length < range.limit) return false;
-    range = { ...range, start: keyAfter(last.key) };
+/** Returns true if a live file has the content, the time and the S3 metadata of a file in a snapshot. A damaged file counts as another. */
+export async function isSameObject(options: SnapshotFilesOptions, snapshot: Snapshot, saved: Seen, live: Seen): Promise<boolean> {
+  const [source, row] = [saved.row, live.row];
+  if (!isRegular(source.mode) || !isRegular(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
+  if (await haveOtherXattrs(saved, live, ACCESS_XATTRS)) return false;
+  // Any write clears a stored ETag, so an equal one saves reading the content.
+  if (source.etag !== '' || row.etag !== '') return row.etag === (source.etag || summaryOf('', source).etag);
+  return isCopyOf(options, snapshot, source, row).catch(orElse(false));
+}
+
+async function* xattrsOf({ state, row }: Seen, ignored: readonly string[]): AsyncGenerator<[string, Buffer], undefined> {
+  for await (const rows of pages(state, xattrRange(row.ino)))
+    for (const { key, value } of rows) if (!ignored.includes(parseXattrKey(key).name)) yield [parseXattrKey(key).name, value];
+}
+
+async function haveOtherXattrs(a: Seen, b: Seen, ignored: readonly string[] = []): Promise<boolean> {
+  if (((a.row.flags | b.row.flags) & INODE_HAS_XATTRS) === 0) return false;
+  const others = xattrsOf(b, ignored);
+  for await (const [name, value] of xattrsOf(a, ignored)) {
+    const { value: other } = await others.next();
+    if (other?.[0] !== name || !other[1].equals(value)) return true;
   }
+  return (await others.next()).done !== true;
 }

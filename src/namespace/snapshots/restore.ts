@@ -7,6 +7,7 @@ import type { Time } from '../../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { withClass } from '../../index/schema/class-rows.js';
 import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow, hasName } from '../../index/schema/inode-row.js';
+import { sameTime } from '../api/file-clock.js';
 import { hasLock } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { CONTROL_NAME, type Ino } from '../api/namespace.js';
@@ -20,28 +21,15 @@ import { writeMetadata } from '../objects/metadata.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { checkName, directory, target } from '../tree/directories.js';
 import { admitsEveryone, admitsOnly, madePrivate } from '../tree/private-paths.js';
-import { hasChanged, isCopyOf } from './comparison.js';
+import { hasChanged, isCopyOf, isSameObject } from './comparison.js';
 import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
-import { findAtPath } from '../objects/key-lookup.js';
-import { ESCAPED_KEYS_DIRECTORY } from '../objects/keys.js';
 import { isSameFile } from '../tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
+import { placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
 import { RestoredSettings } from './restored-settings.js';
 import { RestoredVersions } from './restored-versions.js';
 import { SavedState } from './saved-state.js';
 import { StatePaths, type Name } from './state-paths.js';
-
-/** A name in the live tree. */
-interface Place extends Name {
-  readonly path: Path;
-  /** The directory that held the source. */
-  readonly oldParent: InodeRow;
-  readonly bucket: BucketAbove | undefined;
-  /** True for the path that the caller has named. */
-  readonly isTop: boolean;
-  /** See `Limits`. */
-  readonly isExposed: boolean;
-}
 
 /** The copy of a file with several names, some of which may still follow. */
 interface Copy {
@@ -220,7 +208,7 @@ export class Restore {
   }
 
   async #restore(source: InodeRow, place: Place): Promise<void> {
-    if (!isDirectory(source.mode)) return this.#file(source, place);
+    if (!isDirectory(source.mode)) return this.#file(source, await placeOfKey(this.#run, source, place));
     const { ino, isNew } = place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
     if (isNew) this.#run.progress.files++;
     else await this.#checkMergeable(source, await this.#row(ino));
@@ -308,11 +296,25 @@ export class Restore {
     return !(await hasChanged({ state: this.#run.state, row: source }, { state: this.#live, row }));
   }
 
-  /** Returns true if the inode needs no restoring. An earlier restore may have left a locked copy, which could not be replaced. */
-  async #isRestored(source: InodeRow, ino: Ino): Promise<boolean> {
+  /**
+   * Returns true if the inode needs no replacing. An earlier restore may have left a locked copy, which could not be replaced, or a version,
+   * which would be doubled. Such a version only gets the permissions that a new copy would get.
+   */
+  async #isRestored(source: InodeRow, ino: Ino, { path, bucket, isExposed }: Place): Promise<boolean> {
     if (ino === source.ino) return this.#isUnchanged(source);
-    const row = hasLock(source) ? await this.#live.inode(ino) : undefined;
-    return row !== undefined && hasLock(row) && isCopyOf(this.parts, this.#run.snapshot, source, row);
+    const [run, row] = [this.#run, await this.#live.inode(ino)];
+    if (row === undefined) return false;
+    if (hasLock(source) && hasLock(row)) return isCopyOf(this.parts, run.snapshot, source, row);
+    if ((row.version === 0 && bucket?.live?.versioning === undefined) || row.links > 1) return false;
+    if (!(await isSameObject(this.parts, run.snapshot, { state: run.state, row: source }, { state: this.#live, row }))) return false;
+    return run.step(async (change, ctime) => {
+      const latest = await change.inode(ino);
+      if (latest === undefined || !sameTime(latest.ctime, row.ctime) || this.parts.activeInodes.mayBeDirty(ino)) return false;
+      const present = [latest, ...(await originalOf(change, source, ino))];
+      change.putInode(changedInode(await run.withAccess(change, source, latest, path, { present, isExposed }), { ctime }));
+      this.parts.xattrs.changedBy(change, ino);
+      return true;
+    });
   }
 
   async #file(source: InodeRow, place: Place): Promise<void> {
@@ -320,7 +322,7 @@ export class Restore {
     const there = (await this.#live.dirent(place.parent, place.name))?.ino;
     const copy = this.#copies.get(source.ino);
     const isLast = copy === undefined ? source.links === 1 : --copy.left === 0;
-    let ino = there !== undefined && (await this.#isRestored(source, there)) ? there : undefined;
+    let ino = there !== undefined && (await this.#isRestored(source, there, place)) ? there : undefined;
     if (ino !== undefined) {
       run.progress.unchanged++;
       await run.pause();
@@ -377,14 +379,6 @@ export class Restore {
     run.progress.bytes += source.allocatedBytes;
     return ino;
   }
-}
-
-/** A key may have left `.s3-keys` since the snapshot. A second file there would be hidden, and appear when the key is removed. */
-async function refuseMovedKey(change: MetadataTransaction, { bucket, path }: Place): Promise<void> {
-  if (bucket?.live === undefined || path[bucket.depth] !== ESCAPED_KEYS_DIRECTORY) return;
-  const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
-  if (key !== undefined && (await findAtPath(change, bucket.live.directory, key)) !== undefined)
-    refuse('EEXIST', 'its key has moved to an ordinary path; restore the file to another place');
 }
 
 /** Returns the source's own inode if it lives on under another name or as an older version, and is not `except`. */

@@ -4,7 +4,8 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { checkRows } from '../check.js';
 import { root, writeFile } from '../fixture.js';
 import { restore } from '../snapshots/restore-rig.js';
-import { BucketRig } from './fixture.js';
+import { BucketRig, owner } from './fixture.js';
+import { VersionRig } from './version-fixture.js';
 
 async function appears(rig: BucketRig, path: string): Promise<void> {
   while ((await rig.ino(path)) === undefined) await systemClock.sleep(20);
@@ -90,6 +91,30 @@ t.test('a restore gives no second file to a key that has moved since the snapsho
   await rig.pool.namespace.snapshots.create('s');
   await rig.store.delete(rig.bucket, 'a');
   await appears(rig, 'a/b');
+  await rig.put('a/b', 'another file');
   t.match((await restore(rig.pool, '/')).reasons, /its key has moved/);
   t.equal(await rig.ino('.s3-keys/a._b'), undefined);
 });
+
+for (const isVersioned of [false, true])
+  t.test(`a ${isVersioned ? 'versioned ' : ''}file is restored although a moved key has made a directory in its place`, async (t) => {
+    const rig = await VersionRig.open(t, isVersioned ? { state: 'enabled' } : {});
+    const { namespace, store, bucket, s3 } = rig;
+    await namespace.setattr((await namespace.mkdir(bucket.directory, 'private', 0o700, root)).ino, owner, root);
+    const keys = ['a', 'a/b', 'private/c', 'private/c/d'];
+    for (const key of keys) await s3.put(key, key);
+    await namespace.snapshots.create('s');
+    for (const key of ['a', 'private/c']) await store.delete(bucket, key);
+    for (const key of ['a/b', 'private/c/d']) await appears(s3, key);
+    for (let round = 0; round < 2; round++) {
+      t.match(await restore(s3.pool, '/'), { failed: 0, reasons: /the file goes into .s3-keys/ });
+      t.same(await Promise.all(keys.map((key) => rig.read(key))), keys);
+    }
+    const modeOf = async (name: string): Promise<number> => (await namespace.getattr(await s3.existing(`.s3-keys/${name}`))).mode & 0o777;
+    t.same([await modeOf('a'), await modeOf('private._c')], [0o644, 0o600]);
+    await store.delete(bucket, 'a/b');
+    await appears(s3, 'a');
+    await store.delete(bucket, 'a');
+    await namespace.mkdir(bucket.directory, 'a', 0o755, root);
+    await t.rejects(restore(s3.pool, 'photos/a'), { code: 'EISDIR' }, 'a directory of the mount is still in the way');
+  });

@@ -154,6 +154,30 @@ void t.test('a restore of one file brings back only its versions, and what the k
   test.same(await rig.history('b'), [MARKER, MARKER, '2', '1']);
 });
 
+void t.test('a repeated restore adds no version, unless the file has changed since', async (test) => {
+  const rig = await VersionRig.open(test, {});
+  const { namespace, store, bucket, s3 } = rig;
+  await s3.put('null', 'old');
+  await store.buckets.setVersioning(bucket, { state: 'enabled' });
+  for (const key of ['put', 'put-gone']) await s3.put(key, 'old', { metadata: new Map([['tags', 'a=b']]) });
+  for (const key of ['written', 'written-gone']) await rig.write(key, 'old');
+  await namespace.snapshots.create('s');
+  for (const key of ['put', 'written']) await s3.put(key, 'new');
+  for (const key of ['null', 'put-gone', 'written-gone']) await store.delete(bucket, key, { version: (await rig.ids(key))[0] });
+  test.match(await restore(s3.pool, 'photos'), { files: 5, failed: 0 });
+  const before = await everything(rig);
+  test.match(await restore(s3.pool, 'photos'), { files: 0, unchanged: 5, failed: 0 });
+  test.same(await everything(rig), before);
+
+  const { mtime } = await namespace.getattr(await s3.existing('written'));
+  await rig.write('written', 'odd');
+  await namespace.setattr(await s3.existing('written'), { mtime }, root);
+  await namespace.setxattr(await s3.existing('put'), 'user.later', Buffer.from('x'), 0, root);
+  await namespace.setattr(await s3.existing('null'), { mode: 0o666 }, root);
+  test.match(await restore(s3.pool, 'photos'), { files: 2, unchanged: 3 });
+  test.same([await rig.read('written'), (await namespace.getattr(await s3.existing('null'))).mode & 0o777], ['old', 0o644]);
+});
+
 void t.test('check finds an older version whose inode was not saved', async (test) => {
   const rig = await VersionRig.open(test);
   const { index } = rig.s3.pool;
