@@ -4,12 +4,12 @@ import { createConnection, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { limitWait, systemClock } from '../../base/async/clock.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { MessageStream } from '../../base/async/message-stream.js';
+import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { ruleOf } from '../control-rules.js';
 import { ownCaller, type Caller } from '../../monitoring/audit/caller.js';
 import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } from '../control-protocol.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../config/folders.js';
-import { LineReader } from './line-reader.js';
 
 /** A responsive daemon answers `stop-progress` at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
@@ -21,20 +21,14 @@ export class ControlClient {
   caller: Caller | undefined;
   #introduced = false;
   readonly #socket: Socket;
+  readonly #messages: MessageStream;
   readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
   readonly #closed: Promise<void>;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
-    socket.setEncoding('utf8');
-    socket.on('data', (text) => {
-      try {
-        for (const line of reader.add(String(text))) this.#answered(line);
-      } catch (error) {
-        this.#fail(asOperatingError(error));
-      }
-    });
+    this.#messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX);
+    this.#receive().catch((thrown: unknown) => (isErrno(thrown, 'ECONNRESET') ? socket.destroy() : this.#fail(asOperatingError(thrown))));
     socket.on('error', (error) => {
       this.#fail(asOperatingError(error));
     });
@@ -77,13 +71,15 @@ export class ControlClient {
 
   /** Uses a stream that leads to the control socket of a partition's leader. */
   static over(socket: Socket): ControlClient {
-    const client = new ControlClient(socket);
-    socket.on('end', () => socket.destroy()).resume();
-    return client;
+    return new ControlClient(socket);
   }
 
   get isOpen(): boolean {
     return this.#socket.writable;
+  }
+
+  async #receive(): Promise<never> {
+    for (;;) this.#answered(await this.#messages.readLine());
   }
 
   #answered(line: string): void {
@@ -119,7 +115,7 @@ export class ControlClient {
         return;
       }
       this.#waiting.push({ resolve, reject });
-      this.#socket.write(JSON.stringify(message) + '\n');
+      void this.#messages.writeLine(message);
     });
   }
 

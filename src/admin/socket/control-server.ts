@@ -9,8 +9,8 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
-import { Mutex } from '../../base/async/mutex.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { MessageStream } from '../../base/async/message-stream.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { callerSchema, type Caller } from '../../monitoring/audit/caller.js';
 import {
   CONTROL_CONNECTIONS_MAX,
@@ -21,7 +21,6 @@ import {
   type ControlRequest,
 } from '../control-protocol.js';
 import { ensureFolder } from '../../config/folders.js';
-import { LineReader } from './line-reader.js';
 
 /** How long a closing server waits for the requests in progress. */
 const LAST_ANSWERS_MS = 1000;
@@ -118,30 +117,18 @@ export class ControlServer {
     });
     // The client has disconnected, so there is nothing to report.
     socket.on('error', () => socket.destroy());
-    socket.setEncoding('utf8');
-    const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
-    const inOrder = new Mutex();
-    socket.on('data', (text) => {
-      let lines: string[];
-      try {
-        lines = reader.add(String(text));
-      } catch (thrown) {
-        crashOnBug(thrown);
-        socket.destroy();
-        return;
-      }
-      // One request at a time; what arrives meanwhile waits in the kernel's buffer.
-      for (const line of lines) {
-        socket.pause();
-        const answered = inOrder.enqueue(async () => {
-          const answer = await this.#answer(line, peer);
-          if (socket.writable) socket.write(JSON.stringify(answer) + '\n');
-          socket.resume();
-        });
-        const answering = answered.finally(() => this.#answering.delete(answering));
-        this.#answering.add(answering);
-      }
-    });
+    void this.#answerAll(socket, peer)
+      .catch(ignoreFailure)
+      .finally(() => socket.destroy());
+  }
+
+  /** Serves one request at a time; what arrives meanwhile waits in the kernel's buffer. */
+  async #answerAll(socket: Socket, peer: Peer): Promise<never> {
+    for (const messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX); ;) {
+      const answered = this.#answer(await messages.readLine(), peer).then((answer) => messages.writeLine(answer));
+      this.#answering.add(answered);
+      await answered.finally(() => this.#answering.delete(answered));
+    }
   }
 
   async #answer(line: string, peer: Peer): Promise<ControlAnswer> {
