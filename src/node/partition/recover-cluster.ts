@@ -141,9 +141,9 @@ async function unpublish(plans: readonly PartitionPlan[], first: PartitionRecove
   await awaitStoppedNodes(first);
   for (const { recovery, source } of plans) {
     if (source.kind !== 'etcd') continue;
-    const { definition } = recovery.found;
+    const { definition, missingAddresses } = recovery.found;
     const lock = await takeLocalLock(recovery.folders, definition.name, 'replica');
-    await saveReplica({ ...recovery, definition }).finally(() => lock.close());
+    await saveReplica({ ...recovery, definition }, undefined, missingAddresses).finally(() => lock.close());
   }
   await first.kv.transact([], [{ delete: CONFIG_KEY }, { delete: ROLLBACK_KEY }]);
 }

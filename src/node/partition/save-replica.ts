@@ -3,10 +3,11 @@
  * etcd has lost, and would not survive a reboot. Once every node has done this, `ostraka recover` finds the newest state on any machine.
  */
 import { systemClock, systemRandom } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { checkpointName } from '../../cluster/log/checkpoint-objects.js';
-import { acrossZones, writeCheckpoint } from '../../cluster/log/checkpoint-writer.js';
-import type { Checkpoint } from '../../cluster/log/layout.js';
+import { acrossZones, storesNeeded, writeCheckpoint } from '../../cluster/log/checkpoint-writer.js';
+import { readLog } from '../../cluster/log/layout.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import { pointText } from '../../quorum/api/point.js';
 import { ciphersOf, openPartitionReplica, type PartitionOnNode } from './follow.js';
@@ -15,32 +16,42 @@ import { surveyPartition } from './survey-stores.js';
 /** No leader reaches these serial numbers, and two nodes hardly draw the same one. */
 const SERIALS = { first: 2e9, count: 8e9 } as const;
 
-/** The caller must hold the lock of the replica. @throws OperatingError if no store takes the checkpoint */
-export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal): Promise<void> {
-  const { definition, keys, log, connect = connectS3 } = options;
+/**
+ * Resolves when as many stores have the replica's state as a checkpoint needs. The caller must hold the lock of the replica.
+ * @param givenUp the stores that a recovery does without; the default is those that the last one lacked
+ * @throws OperatingError if too few stores take the checkpoint; their copies stay, and count for the next attempt
+ */
+export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal, givenUp?: readonly string[]): Promise<void> {
+  const { definition, kv, keys, log, connect = connectS3 } = options;
   const replica = await openPartitionReplica(options, () => undefined);
   try {
     const { point } = replica;
     if (point === undefined || point.epoch === 0) return;
     const addresses = definition.members.flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
-    const { checkpoints, membership } = await surveyPartition(connect, addresses);
+    const { checkpoints, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
+    const source = { kv, partition: place.partition, poolId: definition.poolId };
+    const needed = storesNeeded(membership, givenUp ?? (await readLog(source).catch(ignoreFailure))?.head.missingStores);
     // A checkpoint of a later epoch may belong to a history that began after the rollback.
-    const covers = ({ point: { epoch, position }, stores }: Checkpoint): boolean =>
-      epoch === point.epoch && position >= point.position && stores.length > Math.min(membership.m, 1);
-    if (checkpoints.some(covers)) return;
+    const covering = checkpoints.filter(({ point: { epoch, position } }) => epoch === point.epoch && position >= point.position);
+    const holders = new Set(covering.flatMap(({ stores }) => stores));
+    if (holders.size >= needed) return;
     const damage = await replica.verify(() => Promise.resolve());
     if (damage !== undefined) return log('warn', `the replica is damaged, and is not saved: ${damage}`);
-    const stores = acrossZones(membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed'));
+    const stores = acrossZones(membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed'))
+      .flatMap(({ directory }) => (holders.has(directory) ? [] : [directory]))
+      .sort((a, b) => Number(missingAddresses.includes(a)) - Number(missingAddresses.includes(b)));
     let failure = new OperatingError('ENXIO', 'the partition has no store');
     const view = replica.view();
     const written = await writeCheckpoint({
       ...{ view, membership, connect, signal, clock: systemClock, cipher: ciphersOf(keys).export },
       name: checkpointName(point.epoch, SERIALS.first + systemRandom.below(SERIALS.count)),
       // Any m of these may be missing now.
-      stores: stores.slice(0, 2 * membership.m + 1).map(({ directory }) => directory),
+      stores: stores.slice(0, 2 * membership.m + 1 - holders.size),
       failed: (_, error) => (failure = error),
     }).finally(() => view.close());
-    if (written.stores.length === 0) throw failure;
+    const copies = holders.size + written.stores.length;
+    if (copies < needed)
+      throw new OperatingError(failure.code, `the replica must be in ${plural(needed, 'store')}, and is in ${copies}: ${failure.message}`);
     log('info', `saved this node's replica of pool ${definition.name}, at entry ${pointText(point)}, as checkpoint ${written.name}`);
   } finally {
     await replica.close();

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
+import { must } from '../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { createConfig } from '../../../src/cluster/registry/changes.js';
 import { NodeSession } from '../../../src/cluster/registry/node-session.js';
@@ -64,7 +65,15 @@ t.test('a new node finds the rollback in the stores, and recovers what another n
   await session.close();
   t.match(await plan(partition, 'b'), [{ source: { kind: 'etcd', missed: { epoch: 2 } } }], 'the plan tells what it lacks');
 
+  for (const number of [2, 3]) partition.store(number).fault = ({ kind }) => (kind === 'create' ? 'ENOSPC' : undefined);
+  const tooFew = { code: 'ENOSPC', message: /must be in 2 stores, and is in 1/ };
+  await t.rejects(saveReplica(partition.on('a')), tooFew, 'one copy would not survive the loss of a store');
+  const saved = partition.store(1).keys();
+  await t.rejects(saveReplica(partition.on('a')), tooFew);
+  partition.store(2).fault = () => undefined;
   await saveReplica(partition.on('a'));
+  t.same(partition.store(1).keys(), saved, 'further attempts add nothing to a store that has a copy');
+  partition.store(3).fault = () => undefined;
   await rm(partition.folders('a').state, { recursive: true });
   const plans = await plan(partition, 'b');
   t.equal(plans[0]?.source.missed, undefined);
@@ -74,6 +83,24 @@ t.test('a new node finds the rollback in the stores, and recovers what another n
   for (const key of ['old', 'new']) t.ok((await getObject(pool, key))?.equals(large), key);
   t.match(await runJob<CheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
   await t.rejects(plan(partition, 'c'), { code: 'EALREADY' });
+});
+
+t.test('a full store that refuses its high-water mark still deletes', { skip }, async (t) => {
+  const partition = await TestPartition.create(t, etcd);
+  const pool = await partition.lead('a');
+  await putObject(pool, 'large', large);
+  await pool.index.durable();
+  const store = partition.store(1);
+  const usedBytes = (): number => store.keys('segments/').reduce((sum, key) => sum + (store.objects.get(key)?.length ?? 0), 0);
+  t.ok(usedBytes() > large.length / 2);
+  store.fault = ({ kind }) => (kind === 'create' ? 'ENOSPC' : undefined);
+  const [marks, calls] = [store.keys('high-water/'), store.calls.length];
+  const { objects } = pool.namespace;
+  await objects.delete(must(objects.buckets.get('photos'), 'the bucket'), 'large');
+  await until('the space is free', () => usedBytes() < large.length / 2);
+  const deletion = store.calls.findIndex(({ kind, key }, at) => at >= calls && kind === 'delete' && key.startsWith('segments/'));
+  t.ok(store.calls.slice(calls, deletion).some(({ kind, key }) => kind === 'create' && key.startsWith('high-water/')));
+  t.same(store.keys('high-water/'), marks, 'the mark was tried first, and refused');
 });
 
 t.test('without any replica, the log in etcd is recovered, and the newer data stays', long, async (t) => {
