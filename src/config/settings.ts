@@ -93,6 +93,8 @@ export class LiveSettings implements NamespaceSettings {
 /** One setting as the operator sees it. */
 export interface SettingKey {
   readonly key: string;
+  /** The name in earlier releases. The index stores the setting under it, and JSON output has both names. */
+  readonly alias?: string;
   readonly field: keyof Settings;
   readonly summary: string;
   readonly values: string;
@@ -162,7 +164,8 @@ export const settingKeys: readonly SettingKey[] = [
     format: (settings) => formatExactBytes(settings.uploadMemoryBytes),
   },
   {
-    key: 'snapshot-interval',
+    key: 'index-backup-interval',
+    alias: 'snapshot-interval',
     field: 'snapshotIntervalMs',
     summary: 'how often an index backup is written to the disks',
     values: 'a time from 10min to 365d, such as 30m, 6h or 1w',
@@ -174,7 +177,8 @@ export const settingKeys: readonly SettingKey[] = [
       snapshotIntervalMs % HOUR_MS === 0 ? `${snapshotIntervalMs / HOUR_MS}h` : `${snapshotIntervalMs}ms`,
   },
   {
-    key: 'snapshot-keep',
+    key: 'index-backup-keep',
+    alias: 'snapshot-keep',
     field: 'snapshotKeep',
     summary: 'how many index backups each disk keeps',
     values: 'a number from 1 to 1000',
@@ -229,12 +233,17 @@ export const settingKeys: readonly SettingKey[] = [
   },
 ];
 
+/** Returns the settings as text, under each name that can be typed. */
+export function settingsByName(keys: readonly SettingKey[], settings: Settings): Record<string, string> {
+  return Object.fromEntries(keys.flatMap((key) => [key.key, key.alias ?? key.key].map((name) => [name, key.format(settings)])));
+}
+
 /**
  * Returns the setting with this name.
  * @throws OperatingError EINVAL with a list of the valid names
  */
 export function settingKey(name: string): SettingKey {
-  const found = settingKeys.find((key) => key.key === name);
+  const found = settingKeys.find((key) => key.key === name || key.alias === name);
   if (found === undefined)
     throw new OperatingError('EINVAL', `there is no setting "${name}"`, {
       hint: `Settings are ${settingKeys.map((key) => key.key).join(', ')}.`,

@@ -47,6 +47,7 @@ function settings(): string[] {
       `## ${each.key}`,
       `${plain(each.summary.charAt(0).toUpperCase() + each.summary.slice(1))}.`,
       `Give ${plain(each.values)}. The default is \`${each.format(defaultSettings)}\`.`,
+      each.alias === undefined ? '' : `\`${each.alias}\` is an alias.`,
       each.live ? '' : 'A change takes effect at the next mount.',
     ]),
   ];

@@ -140,7 +140,7 @@ async function readRows(index: IndexStore, log: Log): Promise<Revised> {
   for (const { key, value } of rows) {
     const name = parseSettingKey(key);
     try {
-      Object.assign(settings, settingKeys.find((each) => each.key === name)?.parse(decodeSetting(value)));
+      Object.assign(settings, settingKeys.find((each) => (each.alias ?? each.key) === name)?.parse(decodeSetting(value)));
     } catch (thrown) {
       log('warn', `the setting ${name} in the index cannot be used`, { error: asOperatingError(thrown).message });
     }
@@ -153,7 +153,7 @@ async function writeRows(index: IndexStore, { revision, settings }: Revised): Pr
   const effective = effectiveSettings(settings);
   const rows = settingKeys
     .filter(({ field }) => settings[field] !== undefined)
-    .map((key) => ({ key: rowKey(key.key), value: encodeSetting(key.format(effective)) }));
+    .map((key) => ({ key: rowKey(key.alias ?? key.key), value: encodeSetting(key.format(effective)) }));
   rows.push({ key: settingsRevisionKey(), value: encodeSetting(String(revision)) });
   await index.transact(async (tx) => {
     for (const { key, value } of rows) if ((await tx.get(key))?.equals(value) !== true) tx.put(key, value);

@@ -47,7 +47,7 @@ t.test('a stale definition does not overwrite newer settings', async (t) => {
     {
       durability: 'close',
       snapshotKeep: 4,
-      told: /durability is close, as stored on the disks.*\n.*snapshot-keep is 4, as in this machine/,
+      told: /durability is close, as stored on the disks.*\n.*index-backup-keep is 4, as in this machine/,
     },
     'an edit of another setting is kept',
   );
@@ -55,6 +55,16 @@ t.test('a stale definition does not overwrite newer settings', async (t) => {
 
   await writeDefinition(rig.folders, { ...stale, synced: undefined });
   t.match(await inForce(rig), { durability: 'close', snapshotKeep: 4 }, 'nor does one that an older version wrote');
+});
+
+t.test('the index stores a renamed setting under the name that earlier releases read and write', async (t) => {
+  const rig = await PoolRig.create(t, 1);
+  await opened(rig, async (pool) => {
+    await pool.changeSettings({ snapshotKeep: 3 });
+    t.same(await pool.index.get(settingKey('snapshot-keep')), encodeSetting('3'));
+    await pool.index.transact((tx) => tx.put(settingKey('snapshot-interval'), encodeSetting('2h')));
+  });
+  t.match(await inForce(rig), { snapshotKeep: 3, snapshotIntervalMs: 7_200_000 });
 });
 
 t.test('an older version changed the definition of the unmounted pool', { skip: longOnly }, async (t) => {

@@ -78,8 +78,8 @@ Example:
     .addHelpText(
       'after',
       `
-The settings snapshot-interval and snapshot-keep control automatic backups. An
-index backup does not preserve old versions of files.
+The settings index-backup-interval and index-backup-keep control automatic
+backups. An index backup does not preserve old versions of files.
 
 Example:
   ostraka index snapshot photos

@@ -7,6 +7,7 @@ import {
   effectiveSettings,
   settingKey,
   settingKeys,
+  settingsByName,
   type StoredSettings,
   type SettingKey,
   type Settings,
@@ -64,15 +65,15 @@ export function addSettings(program: Command, context: Context): void {
     });
 }
 
-function settingHelp({ key, summary, values }: SettingKey): string {
+function settingHelp({ key, alias, summary, values }: SettingKey): string {
   const lines = [summary, `(${values})`].flatMap((text) => wrapWords(text, HELP_TEXT_COLUMNS));
-  return [`  ${key}`, ...lines.map((line) => `    ${line}`)].join('\n');
+  return [`  ${key}${alias === undefined ? '' : ` (or ${alias})`}`, ...lines.map((line) => `    ${line}`)].join('\n');
 }
 
 /** Holds each setting as text under the name that is typed, and as a plain value under a name that ends in its unit. */
 function settingsReport(keys: readonly SettingKey[], settings: Settings): Record<string, unknown> {
   return {
-    ...Object.fromEntries(keys.map((key) => [key.key, key.format(settings)])),
+    ...settingsByName(keys, settings),
     ...Object.fromEntries(keys.map(({ field }) => [field, settings[field]])),
   };
 }

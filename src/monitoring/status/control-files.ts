@@ -1,7 +1,7 @@
 /** The contents of the files in a mount's `/.ostraka` directory: parts of the status, as text for people and simple scripts. */
 import { printable, printableJson } from '../../base/printable.js';
 import type { ControlFile } from '../../frontend/fuse/session/control-directory.js';
-import { settingKeys, type Settings } from '../../config/settings.js';
+import { settingKeys, settingsByName, type Settings } from '../../config/settings.js';
 import type { StatusReport } from '../api/status-report.js';
 
 export interface ControlFilesOptions {
@@ -26,7 +26,7 @@ function configText({ pool, pool_id, code, mountpoint, disks, daemon_pid }: Stat
     code,
     mountpoint,
     daemon_pid,
-    settings: Object.fromEntries(settingKeys.map((key) => [key.key, key.format(settings)])),
+    settings: settingsByName(settingKeys, settings),
     disks: disks.map(({ number, id, path, role, zone, voter }) => ({ number, id, path, role, zone, voter })),
   };
   return `${printableJson(JSON.stringify(config, undefined, 2))}\n`;

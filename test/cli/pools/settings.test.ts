@@ -28,7 +28,7 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
   await rename(place.at('d1'), place.at('d1.away'));
   t.match(await settings('snapshot-keep'), { code: 0, stdout: /^3\n$/, stderr: /could not be read from the disks/ });
   for (const path of paths) await rename(`${path}.away`, path);
-  t.equal((await settings('snapshot-keep')).stdout, '3\n');
+  t.equal((await settings('index-backup-keep')).stdout, '3\n');
 
   const stale = await readFile(definition, 'utf8');
   await settings('upload-memory=32M');
@@ -37,4 +37,9 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
 
   await importAgain();
   t.match(JSON.parse((await settings('--json')).stdout), { durability: 'interval', 'upload-memory': '32MiB', 'snapshot-keep': '3' });
+  t.same(JSON.parse((await settings('index-backup-interval=2h', 'snapshot-interval', '--json')).stdout), {
+    'index-backup-interval': '2h',
+    'snapshot-interval': '2h',
+    snapshot_interval_ms: 7_200_000,
+  });
 });
