@@ -25,9 +25,10 @@ async function serves(socket: string): Promise<boolean> {
   const client = await ControlClient.connect(socket);
   try {
     if (client === undefined) return false;
-    const { front_end: frontEnd, mountpoint, work, s3 } = (await client.request({ verb: 'status' })) as StatusReport;
+    const { front_end: frontEnd, mountpoint, work, s3, cluster } = (await client.request({ verb: 'status' })) as StatusReport;
     const s3Starts = s3?.endpoint === null && s3.error === null;
-    return (frontEnd !== null || (mountpoint === null && work === null)) && !s3Starts;
+    // The mount of a node is a process of its own, so the node reports no front end for it.
+    return (frontEnd !== null || ((mountpoint === null || cluster !== undefined) && work === null)) && !s3Starts;
   } catch (thrown) {
     crashOnBug(thrown);
     return false;

@@ -125,6 +125,8 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     await b.ostraka(['stop', CLUSTER]);
     t.equal(await readFile(at(b, 'kept'), 'utf8'), 'moved');
     await b.ostraka(['serve', CLUSTER]);
+    await b.ostraka(['restart', CLUSTER]);
+    t.equal(await readFile(at(b, 'kept'), 'utf8'), 'moved', 'a restart ends although the node has a mount');
   });
 
   await t.test('unmount refuses a busy mount, and leaves the node running', async (t) => {
