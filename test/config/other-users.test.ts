@@ -35,6 +35,6 @@ t.test('in the folders of others', async (t) => {
   await t.rejects(
     ControlClient.connect(join(run, 'photos.sock')),
     { code: 'EACCES' },
-    'who listens in the folder of another user is no daemon of ours',
+    'a process that listens in the folder of another user is no daemon of ours',
   );
 });

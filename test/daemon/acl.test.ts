@@ -33,7 +33,7 @@ t.test('ACLs', async (t) => {
   await run('setfacl', ['-m', `u:${ALICE}:r,g:77:rw`, file]);
   t.same(await getfacl(file), ['user::rw-', `user:${ALICE}:r--`, 'group::---', 'group:77:rw-', 'mask::rw-', 'other::---']);
   t.equal((await stat(file)).mode & 0o7777, 0o660, 'the group bits are the mask');
-  t.ok(await reads(ALICE, file), 'whom the ACL names');
+  t.ok(await reads(ALICE, file), 'a user that the ACL names');
   t.notOk(await reads(BOB, file), 'and nobody else');
   await run('chmod', ['600', file]);
   t.notOk(await reads(ALICE, file), 'chmod takes the mask away');

@@ -137,7 +137,7 @@ t.test('a scrub of a disk that is back this very moment', { skip: longOnly }, as
   await writeFile(pool.at('file'), Buffer.alloc(1 << 20, 1));
   const [disk = ''] = pool.disks;
   await rename(disk, `${disk}-gone`);
-  await until('it is out', async () => (await pool.status()).disks[0]?.state === 'offline');
+  await until('it is offline', async () => (await pool.status()).disks[0]?.state === 'offline');
   await rename(`${disk}-gone`, disk);
   const client = must(await ControlClient.connect(join(pool.root, 'run', `${pool.name}.sock`)), 'the daemon listens');
   t.teardown(() => {

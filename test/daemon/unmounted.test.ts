@@ -104,7 +104,7 @@ t.test('commands that open the pool at one moment work together, and the next mo
   ];
   const all = await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true })));
   for (const [i, { code, stderr }] of all.entries()) t.equal(code, 0, `${asked[i]?.join(' ')}: ${stderr}`);
-  t.match(all[0], { stdout: /All 0 blobs are intact/ }, 'whoever joined stayed until it was done');
+  t.match(all[0], { stdout: /All 0 blobs are intact/ }, 'a command that joined stayed until it was done');
   await pool.mount();
 });
 

@@ -72,7 +72,7 @@ void t.test('I9: of two that open a pool at one moment, one gets it', async (t) 
   t.equal((await opened([openWithLate('/d2', '/d1'), openWithLate('/d3', '/d1')])).length, 1, 'also where the first disk cannot be locked');
 });
 
-void t.test('a disk that vanishes goes out, and comes back by itself', async (t) => {
+void t.test('a disk that vanishes goes offline, and comes back by itself', async (t) => {
   const { machine, clock, set, changes } = await openPool(t);
   const medium = machine.medium('/d2');
   machine.vanish(medium);
@@ -124,7 +124,7 @@ void t.test('a directory that is moved away while open counts as offline; one th
   t.equal(set.disk(3)?.directory, '/d3', 'and found again where it was');
 });
 
-void t.test('who asks how disks are now is not told how they were when somebody else asked', async (t) => {
+void t.test('a caller that probes the disks does not get the result of an earlier probe', async (t) => {
   const { machine, set } = await openPool(t);
   let looked = false;
   machine.schedule = ({ kind, disk }, run) => {
@@ -167,7 +167,7 @@ void t.test('a disk of another pool in the place of one of ours is not touched',
   t.equal(states(set), '+++');
 });
 
-void t.test('reported failures: out at once, tried again after 1, 2, 4 … 30 s', async (t) => {
+void t.test('reported failures: offline at once, tried again after 1, 2, 4 … 30 s', async (t) => {
   const { machine, clock, set, changes } = await openPool(t);
   const disk = set.disk(1);
   set.reportFailure(1, new OperatingError('ENOSPC', 'full'));
@@ -210,8 +210,8 @@ void t.test('disks that take no writes any more are read while too few others ca
   t.same(changes.splice(0), []);
   const disk = set.disk(2);
   set.reportFailure(2, takesNoWrites);
-  t.same(changes.splice(0), ['2 out EROFS', '2 in'], 'who wrote to it begins anew');
-  t.ok(await disk?.list(''), 'who reads it goes on');
+  t.same(changes.splice(0), ['2 out EROFS', '2 in'], 'a writer starts again');
+  t.ok(await disk?.list(''), 'a reader continues');
   await clock.advance(1000);
   t.same(changes.splice(0), ['1 in'], 'now it is better than none');
   set.reportFailure(1, takesNoWrites);
@@ -247,7 +247,7 @@ void t.test('a deleted directory is noticed by the ENOENT that it causes', async
   t.same(changes, ['1 out ENOENT'], 'a file alone that is missing is no reason');
 });
 
-void t.test('a stalled disk goes out, and its calls fail', async (t) => {
+void t.test('a stalled disk goes offline, and its calls fail', async (t) => {
   const { machine, clock, set, changes } = await openPool(t);
   const medium = machine.medium('/d2');
   const disk = set.disk(2);
@@ -263,7 +263,7 @@ void t.test('a stalled disk goes out, and its calls fail', async (t) => {
   t.same(changes, ['2 out ETIMEDOUT', '2 in']);
 });
 
-void t.test('a process that was stopped does not put out the disk that it was asking', async (t) => {
+void t.test('a process that was stopped does not take offline the disk that it was probing', async (t) => {
   const { machine, clock, changes } = await openPool(t);
   const medium = machine.medium('/d2');
   medium.stalledPath = '';
@@ -310,7 +310,7 @@ void t.test('a new life waits until the last one has ended, but not for ever', a
   await closed;
 });
 
-void t.test('a disk whose superblock is damaged goes out and is not written to', async (t) => {
+void t.test('a disk whose superblock is damaged goes offline and is not written to', async (t) => {
   const { machine, clock, set, changes } = await openPool(t);
   const medium = machine.medium('/d1');
   medium.flip(SUPERBLOCK_FILE, 70);

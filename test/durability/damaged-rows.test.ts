@@ -52,7 +52,7 @@ async function left(run: Promise<unknown>): Promise<{ message: string; result: u
   return error;
 }
 
-t.test('heal makes all others whole', async (test) => {
+t.test('heal repairs all others', async (test) => {
   const { rig, blob, others, mend } = await damaged(test);
   const [marked = 0, lacking = 0] = others;
   await recordEndangered(rig.index, new Map([blob, lacking].map((each) => [each, [1]])));

@@ -62,7 +62,7 @@ t.test('scrub and check stop nobody while they go over all blobs', async (test) 
   };
   const { counts } = await check({ index, clock: checked.clock });
   test.equal(counts['blob-unreferenced'], BLOBS);
-  test.ok(checked.most <= 512, `check: ${checked.most} rows in one turn`);
+  test.ok(checked.most <= 512, `check: ${checked.most} rows in one event-loop tick`);
 
   const scrubbed = new Asked();
   scrubbed.watch(index);
@@ -81,5 +81,5 @@ t.test('scrub and check stop nobody while they go over all blobs', async (test) 
   });
   await scrub.run(context);
   test.ok(context.progress.totalBytes > BLOBS, 'it has measured them');
-  test.ok(scrubbed.most <= 512, `scrub: ${scrubbed.most} rows in one turn`);
+  test.ok(scrubbed.most <= 512, `scrub: ${scrubbed.most} rows in one event-loop tick`);
 });

@@ -59,7 +59,7 @@ t.test('what it says', async (t) => {
   await pool.ostraka(['settings', pool.name, 'commit-interval=500ms']);
   await writeFile(pool.at('file'), 'x'.repeat(1000));
   const after = counters(await readFile(`${control}/stats`, 'utf8'));
-  t.equal((after.get('objects') ?? 0) - (before.get('objects') ?? 0), 1, 'made anew at each open');
+  t.equal((after.get('objects') ?? 0) - (before.get('objects') ?? 0), 1, 'generated at each open');
   t.equal((after.get('used_bytes') ?? 0) - (before.get('used_bytes') ?? 0), 1000);
   t.ok((after.get('write_count') ?? 0) > (before.get('write_count') ?? 0));
   for (const [name, value] of after) t.ok(Number.isFinite(value), name);

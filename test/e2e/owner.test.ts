@@ -133,7 +133,7 @@ t.test('damaged superblocks', async (t) => {
     await file.close();
   }
   await pool.mount();
-  t.equal(await readFile(pool.at('file'), 'utf8'), 'content', 'two damaged superblocks: two disks out');
+  t.equal(await readFile(pool.at('file'), 'utf8'), 'content', 'two damaged superblocks: two disks offline');
   const status = await pool.status();
   t.equal(status.disks.filter((disk) => disk.state !== 'online').length, 2);
   await pool.unmount();

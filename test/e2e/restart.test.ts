@@ -83,7 +83,7 @@ t.test('ostraka restart', async (t) => {
   for (let i = 0; i < byTier(1, 3); i++) await restartKeepingMount(t, pool);
   await writing;
   t.ok((await readFile(pool.at('large'))).equals(large), 'what was written meanwhile is whole');
-  t.equal((await pool.status()).daemon_pid, before.daemon_pid, 'whoever watches the process goes on');
+  t.equal((await pool.status()).daemon_pid, before.daemon_pid, 'a supervisor of the process continues');
   holder.goOn();
   t.equal(await holder.said(), 'well', 'open files, locks, working directory and listing go on');
   await pool.remount();
@@ -176,7 +176,7 @@ t.test('killed while a file is being written', { skip }, async (t) => {
     await until('it is being written', async () => (await stat(pool.at('large'))).size > 20_000_000, 30_000, 2);
     await pool.killPid(await pool.pid());
     whole = await writing;
-    t.equal((await readFile(pool.at('large'))).equals(large), whole, 'it is whole, or who wrote it knows');
+    t.equal((await readFile(pool.at('large'))).equals(large), whole, 'it is intact, or its writer got an error');
   }
   t.comment(`whole in round ${round}`);
   await pool.remount();
@@ -263,8 +263,8 @@ t.test('what the last daemon left says nothing to the next one', { skip: longOnl
   await writeFile(state, Buffer.from(Float64Array.of(2).buffer), { flag: 'r+' });
   const pid = await pool.pid();
   await pool.killPid(pid);
-  await until('it is mounted anew', async () => (await pool.pid()) !== pid && (await readFile(pool.at('f'), 'utf8')) === 'content');
-  await t.rejects(file.stat(), { code: /ENOTCONN|ECONNABORTED/ }, 'who had a file open is told, and does not wait');
+  await until('it is mounted again', async () => (await pool.pid()) !== pid && (await readFile(pool.at('f'), 'utf8')) === 'content');
+  await t.rejects(file.stat(), { code: /ENOTCONN|ECONNABORTED/ }, 'a program with an open file gets an error, and does not wait');
   await file.close().catch(() => undefined);
   manager.kill('SIGTERM');
   await once(manager, 'close');

@@ -89,5 +89,5 @@ t.test('npm start, twice', async (t) => {
   await session(async () => {
     t.equal(await readFile(join(mountpoint, 'hello'), 'utf8'), 'hello', 'the second start finds the file again, with one folder gone');
   });
-  t.notOk(await exists(lost), 'what is missing is not made anew');
+  t.notOk(await exists(lost), 'what is missing is not created again');
 });

@@ -83,7 +83,7 @@ t.test('a full journal: waits, lets others commit, and runs again on what they w
   const both = [increment(), increment(), increment()];
   await new Promise((resolve) => setImmediate(resolve));
   t.equal(log.entries.length, 0);
-  t.equal((await store.transact((tx) => tx.get(key(0)))).value, undefined, 'readers still get their turn');
+  t.equal((await store.transact((tx) => tx.get(key(0)))).value, undefined, 'readers still run');
   log.room = true;
   t.same((await Promise.all(both)).sort(), [1, 2, 3]);
   t.equal(text(await store.get(key(0))), '3', 'no update is lost');

@@ -134,7 +134,7 @@ t.test('readers of a file that is rewritten in place see what was written', asyn
   await checkRows(index);
 });
 
-t.test('the pool fails now and then: everything is whole or told', async (test) => {
+t.test('the pool fails now and then: all data is intact or its loss is reported', async (test) => {
   const storage = new MemoryStorage(16 * 1024, 1024);
   const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 2, writeBackBytesMax: 96 * 1024 } });
   const random = seededRandom(77);

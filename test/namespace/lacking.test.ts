@@ -46,7 +46,7 @@ t.test('small files stay in the index until the disks are back', async (test) =>
   await checkRows(pool.index);
 });
 
-t.test('a disk goes out while a pack is stored', async (test) => {
+t.test('a disk goes offline while a pack is stored', async (test) => {
   for (const fromMemory of [true, false]) {
     const before = await openPool(test);
     const inos = await many(before, 20);
@@ -112,7 +112,7 @@ t.test('sparse packs stay what they are', async (test) => {
   await checkRows(pool.index);
 });
 
-t.test('who closes the namespace waits for what it moves', async (test) => {
+t.test('closing the namespace waits for its moves', async (test) => {
   const pool = await openPool(test);
   await many(pool, 40);
   pool.storage.hold();

@@ -62,7 +62,7 @@ t.test('a blob goes right behind a move of one of its shards: nobody takes it fo
   test.equal(await locations.find(old.blob), undefined);
 });
 
-t.test('I5: space is given back only when the drop is durable', async (test) => {
+t.test('I5: space is freed only when the drop is durable', async (test) => {
   const { namespace, storage, index, log } = await openPool(test);
   const collector = new Collector({ namespace, storage, ...quiet });
   await writeFile(namespace, ROOT, 'f', pattern(50_000, 1));
@@ -185,7 +185,7 @@ t.test('a file that changes while it is being packed keeps the change', async (t
 });
 
 for (const moment of ['while it is stored', 'while its row waits']) {
-  t.test(`an upload is poisoned ${moment}: the part is nobody’s`, async (test) => {
+  t.test(`a write-back is poisoned ${moment}: the part is nobody’s`, async (test) => {
     let laterMs = 0;
     const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
     const { namespace, storage, index } = await openPool(test, { clock });
@@ -358,7 +358,7 @@ t.test('removal and opening at one time', async (test) => {
 });
 
 for (const way of ['unlinked', 'replaced']) {
-  t.test(`a file that is ${way} while its last descriptor is closed gives its space back`, async (test) => {
+  t.test(`a file that is ${way} while its last descriptor is closed frees its space`, async (test) => {
     const { namespace, index, log } = await openPool(test);
     const ino = await writeFile(namespace, ROOT, 'f', pattern(50_000, 1));
     await writeFile(namespace, ROOT, 'new', Buffer.alloc(0));

@@ -37,7 +37,7 @@ t.test('an upload of thousands of parts goes', async (test) => {
   });
   const clock = countingClock();
   await abortWriteBack(namespace.metadataStore, upload, clock);
-  test.ok(clock.turns >= 7, `${clock.turns} turns`);
+  test.ok(clock.turns >= 7, `${clock.turns} yields`);
   test.equal(await index.get(writeBackKey(upload)), undefined);
 });
 
@@ -54,7 +54,7 @@ for (const [what, commitIntervalMs] of [
     for (const { attributes, handle } of files) await namespace.write(attributes.ino, handle, 0, Buffer.from('written'), root);
     if (commitIntervalMs > 1) await namespace.syncAll();
     else await until(() => namespace.status().dirtyBytes === 0);
-    test.ok(clock.turns >= 30, `${clock.turns} turns`);
+    test.ok(clock.turns >= 30, `${clock.turns} yields`);
     for (const { attributes, handle } of files) {
       test.equal((await contentOf(namespace, attributes.ino)).toString(), 'written');
       await namespace.release(attributes.ino, handle);
@@ -77,13 +77,13 @@ t.test('a thousand small pieces of a file are one commit', async (test) => {
   clock.turns = 0;
   await namespace.fsync(ino, handle);
   test.equal(log.entries.length, entries + 1);
-  test.ok(clock.turns >= 3, `${clock.turns} turns`);
+  test.ok(clock.turns >= 3, `${clock.turns} yields`);
   test.ok(scanned.rows < 1500, `${scanned.rows} rows`);
   test.ok((await contentOf(namespace, ino)).equals(content));
   await namespace.release(ino, handle);
 });
 
-t.test('a commit whose upload is lost while others have their turn changes nothing', async (test) => {
+t.test('a commit whose write-back is lost while it yields changes nothing', async (test) => {
   const clock = countingClock();
   const { namespace, log } = await openPool(test, { clock });
   const content = pattern(200_000, 1);

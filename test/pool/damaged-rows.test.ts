@@ -129,7 +129,7 @@ for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), 
     await rig.close(pool);
   });
 
-void t.test('counters are counted anew, past every number that something is left of', async (t) => {
+void t.test('counters are recounted, past every number that something is left of', async (t) => {
   const rig = await PoolRig.create(t, 3);
   let pool = await rig.open();
   const ino = await writeFile(pool, 'file', content);

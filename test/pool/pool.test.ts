@@ -38,7 +38,7 @@ t.test('what was written is there after closing and opening', async (t) => {
   const journal = await sharedPath(rig.folders, { name: 'p', poolId: pool.diskSet.membership.poolId }, 'journal');
   t.ok(await exists(journal), 'commits land in the journal first');
   await rig.close(pool);
-  t.notOk(await exists(journal), 'its memory is given back when all is durable');
+  t.notOk(await exists(journal), 'its memory is released when all is durable');
   pool = await rig.open();
   t.ok(pool.log.epoch > epoch, 'each leadership has an epoch of its own');
   t.ok((await readFile(pool, 'big')).equals(big));
@@ -82,7 +82,7 @@ t.test(
           const { shards = 0, bytes = 0 } = located.get(disk) ?? {};
           located.set(disk, { shards: shards + 1, bytes: bytes + recordBytesOf(location.bytes, location.k) });
         }
-    await until('it is counted anew', async () => (await disks()).every(({ shards }) => shards !== 0));
+    await until('it is recounted', async () => (await disks()).every(({ shards }) => shards !== 0));
     for (const disk of await disks()) {
       const { shards, bytes } = must(located.get(disk.number), 'every disk has a shard');
       t.match(disk, { shards, shard_bytes: bytes });
@@ -104,7 +104,7 @@ t.test('one owner (I9)', async (t) => {
   await rig.close(pool);
 });
 
-t.test('two disks are out: it says so, in the index too, and takes them back', async (t) => {
+t.test('two disks are offline: it says so, in the index too, and takes them back', async (t) => {
   const rig = await PoolRig.create(t);
   let pool = await rig.open();
   await writeFile(pool, 'before', big);
@@ -263,7 +263,7 @@ t.test('an export is not answered with one to another file', async (t) => {
   await rig.close(pool);
 });
 
-t.test('whoever asks for another check than the one under way is not answered with its result', async (t) => {
+t.test('a caller that asks for another check than the one under way is not answered with its result', async (t) => {
   const rig = await PoolRig.create(t, 1);
   const pool = await rig.open(true);
   const { jobs } = pool;
@@ -304,7 +304,7 @@ t.test('counting much holds nobody up', { skip: longOnly }, async (t) => {
     for (let number = 1; number <= endangered; number++) tx.put(endangeredKey(makeBlobId(1, number)), encodeEndangered([1]));
   });
   const described = await turnsDuring(async () => t.equal(await describeInode(pool, ino, 'extents'), String(extents)));
-  t.ok(described >= 9, `${described} turns of the event loop for the extents of a file`);
+  t.ok(described >= 9, `${described} event-loop ticks for the extents of a file`);
   const counted = await turnsDuring(async () => t.equal(await countEndangered(pool.index, systemClock), endangered));
   t.ok(counted >= 9, `${counted} for endangered blobs`);
   await pool.index.transact((tx) => {

@@ -46,7 +46,7 @@ export const ostrakaExceptions: readonly Exception[] = [
     reason: 'The kernel does not pass them to a FUSE server.',
   },
   {
-    cases: /^fallocate: a punched hole gives its space back/,
+    cases: /^fallocate: a punched hole frees its space/,
     says: /\d+ blocks became/,
     operation: '`st_blocks` of a file that is open for writing',
     does: 'Is never 0, and is exact only after the close.',

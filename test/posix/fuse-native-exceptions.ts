@@ -18,10 +18,10 @@ export const fuseNativeExceptions: readonly Exception[] = [
         /^chmod: fchmod (\d+ on a descriptor|by alice of alice's file: ok)/,
         /^owner and group of what is made: .* by (alice|bob) in/,
         /^mknod: .* by a user: ok$/,
-        /^utimensat: who may: (?!OMIT and OMIT).* by alice, alice's file with mode 400: ok$/,
+        /^utimensat: permissions: (?!OMIT and OMIT).* by alice, alice's file with mode 400: ok$/,
         /^open O_CREAT: (mode \d|of what is there: content)/,
         /^setxattr: kinds, namespaces, users: (user\.\* needs reading and writing as the content does: alice, mode [246]|trusted\.\* is read)/,
-        /^ACLs: who may: the owner changes it/,
+        /^ACLs: permissions: the owner changes it/,
       ]
         .map(({ source }) => source)
         .join('|'),
@@ -109,7 +109,7 @@ export const fuseNativeExceptions: readonly Exception[] = [
   },
   {
     cases:
-      /^ACLs: who may: (?!the owner changes)|^ACLs: modes, defaults, mistakes: (chmod \d|an ACL (that says|of one)|a default ACL of one|a default ACL gives|a symbolic link inherits|O_TMPFILE inherits|removing the default)/,
+      /^ACLs: permissions: (?!the owner changes)|^ACLs: modes, defaults, mistakes: (chmod \d|an ACL (that says|of one)|a default ACL of one|a default ACL gives|a symbolic link inherits|O_TMPFILE inherits|removing the default)/,
     says: /setxattr\(.*\): got EOPNOTSUPP, want 0/,
     operation: 'POSIX ACLs',
     does: 'Reading or setting one fails with EOPNOTSUPP. Existing ACLs are ignored, and only the mode bits count.',

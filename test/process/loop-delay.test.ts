@@ -25,7 +25,7 @@ function workedMs(): number {
   return (Number(fields[11]) + Number(fields[12])) * 10;
 }
 
-t.test('every turn that works for long is a stall by its own work', async (t) => {
+t.test('every event-loop tick that works for long is a stall by its own work', async (t) => {
   const { stalls, ownStalls, buckets, max } = await measured(() => {
     const end = workedMs() + 2 * LONG_MS;
     while (workedMs() < end);
@@ -34,12 +34,12 @@ t.test('every turn that works for long is a stall by its own work', async (t) =>
   t.equal(buckets.length, 33 - Math.clz32(max), 'the longest is in the last bucket');
 });
 
-t.test('a turn that waits is no work', async (t) => {
+t.test('a tick that waits is no work', async (t) => {
   const { stalls, ownStalls } = await measured(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LONG_MS));
   t.ok(stalls >= TURNS && ownStalls < TURNS, `${stalls} and ${ownStalls}`);
 });
 
-t.test('sleep between turns is neither', async (t) => {
+t.test('sleep between ticks is neither', async (t) => {
   const { count, stalls } = await measured(() => undefined);
   t.ok(count >= TURNS && stalls < TURNS, `${stalls} of ${count}`);
 });

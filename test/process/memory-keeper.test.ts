@@ -34,7 +34,7 @@ t.test('garbage is looked for where buffers pile up, once for each pile', async 
   end();
 });
 
-t.test('memory is given back after work, not during it', async (t) => {
+t.test('memory is released after work, not during it', async (t) => {
   const { clock, done, state, end } = bench();
   for (let second = 0; second < 30; second++) {
     state.cpuMs += 201;

@@ -42,7 +42,7 @@ t.test('it goes on with the state of a mount that an earlier version made, which
   if (typeof memory === 'number') throw new Error(`errno ${-memory}`);
   new MountState(memory).opened(7, 8, 0, false, 2);
   t.same([...(await openMountState(folders, { name: 'p', poolId }, true)).entries()], [[7, 8]]);
-  t.same([...(await openMountState(folders, { name: 'p', poolId }, false)).entries()], [], 'the next mount begins anew');
+  t.same([...(await openMountState(folders, { name: 'p', poolId }, false)).entries()], [], 'the next mount starts afresh');
 });
 
 /** Prints how large the mount's state is, and what was written, where shared memory has room for the smaller state only. */

@@ -114,7 +114,7 @@ void t.test('an entry that came while data was being synced is not durable with 
   await closing;
 });
 
-void t.test('data that cannot be synced fails those who wait, and the commit interval tries again', async (t) => {
+void t.test('data that cannot be synced fails the waiting callers, and the commit interval tries again', async (t) => {
   const world = await World.fresh(3);
   let broken = true;
   const syncData = (): Promise<boolean> =>
@@ -181,7 +181,7 @@ void t.test('appends go on while data is being synced for long: voters take what
   await again.close();
 });
 
-void t.test('a voter that fails is taken out and reported; the others go on; it returns by itself', async (t) => {
+void t.test('a voter that fails is taken offline and reported; the others go on; it returns by itself', async (t) => {
   const world = await World.fresh(3);
   const failed: number[] = [];
   const { log } = await world.open({ options: { voterFailed: (number) => failed.push(number) } });
@@ -352,7 +352,7 @@ void t.test('replicas alone are enough to read', async (t) => {
   t.same(world.working.state.data, ['a']);
 });
 
-void t.test('a working replica that is ahead of the recovered history is made anew', async (t) => {
+void t.test('a working replica that is ahead of the recovered history is rebuilt', async (t) => {
   const world = await World.fresh(3);
   const { log } = await world.open();
   put(log, 'a');
@@ -381,7 +381,7 @@ void t.test('a second leader fences the first', async (t) => {
   t.match(log.readOnlyReason, /another process has opened this pool for writing \(epoch 2\)/);
 });
 
-void t.test('a disk that returns with the promise of a start that came to nothing takes nobody else out', async (t) => {
+void t.test('a disk that returns with the promise of a start that failed takes no other disk offline', async (t) => {
   const world = await World.fresh(3);
   const { log: first } = await world.open();
   await first.durable(put(first, 'a'));

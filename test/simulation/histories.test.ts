@@ -26,7 +26,7 @@ await t.test(`the first ${SEEDS} seeds hold all invariants`, async (test) => {
   for (const what of [...blobs, 'pools: encoded with classes and snapshots', 'crashes during a conversion']) test.ok(seen.has(what), what);
 });
 
-await t.test('so do some on disks that give back whole files alone', async (test) => {
+await t.test('so do some on disks that can free only whole files', async (test) => {
   for (let seed = 31; seed <= byTier(33, 40); seed++) {
     const history = historyOf(seed);
     const { error } = await run({ ...history, shape: { ...history.shape, wholeFiles: true } });

@@ -28,7 +28,7 @@ t.test('the next start finds it; the one after that has nothing to search for', 
   const next = await world.start();
   test.equal(next.services?.strandedPossible, true, 'one clean stop is not enough');
   await world.time.pass(QUIET_MS);
-  test.equal(stranded(), 0, 'its space is given back');
+  test.equal(stranded(), 0, 'its space is freed');
   await world.stop();
   const last = await world.start();
   test.equal(last.services?.strandedPossible, false, 'two are');

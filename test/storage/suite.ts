@@ -112,7 +112,7 @@ export function storageSuite(t: Test, make: Make): void {
       const data = rig.content(100_000);
       const stored = await rig.storage.store(data);
       t.equal(stored.missing.length, 2);
-      t.same([...rig.declaredOut].sort(), [2, 5], 'declared out first');
+      t.same([...rig.declaredOut].sort(), [2, 5], 'declared offline first');
       for (const shard of stored.missing) t.equal(stored.location.shards[shard]?.disk, 0);
       t.ok((await rig.get(stored.location)).equals(data));
       t.equal(await codeOf(rig.storage.rebuild(stored.location, stored.missing)), 'EIO', 'nowhere to go yet');
@@ -135,7 +135,7 @@ export function storageSuite(t: Test, make: Make): void {
     }),
   );
 
-  void t.test('freed blobs give their space back; the next leadership finds what nothing points to', (t) =>
+  void t.test('freed blobs release their space; the next leadership finds what nothing points to', (t) =>
     within(t, { disks: 6, k: 4, m: 2 }, async (rig) => {
       const kept: [Location, Uint8Array][] = [];
       const freed: Location[] = [];

@@ -8,7 +8,11 @@ import { StringDecoder } from 'node:string_decoder';
 import * as v from 'valibot';
 import { OperatingError, refuse } from '../errors.js';
 
-const headerSchema = v.pipe(v.string(), v.parseJson(), v.object({ call: v.number(), bytes: v.pipe(v.number(), v.integer(), v.minValue(0)) }));
+const headerSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({ call: v.number(), bytes: v.pipe(v.number(), v.integer(), v.minValue(0)) }),
+);
 
 export interface Message {
   /** The number that an answer shares with its call. */

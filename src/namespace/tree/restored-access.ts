@@ -7,7 +7,18 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { xattrKey, xattrRange } from '../../index/schema/tables.js';
-import { ACCESS_ACL, aclWithin, aclWithMode, CAPABILITY, decodeAcl, DEFAULT_ACL, encodeAcl, modeWithAcl, type Acl, type Grants } from '../api/acl.js';
+import {
+  ACCESS_ACL,
+  aclWithin,
+  aclWithMode,
+  CAPABILITY,
+  decodeAcl,
+  DEFAULT_ACL,
+  encodeAcl,
+  modeWithAcl,
+  type Acl,
+  type Grants,
+} from '../api/acl.js';
 import { sameTime } from '../api/file-clock.js';
 import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';

@@ -146,7 +146,7 @@ await t.test('a file with data that was given up can be deleted', async (t) => {
   await t.resolves(checkRows(pool.index));
 });
 
-await t.test('a readable file in a lost pack is saved whole, and only its neighbour gives up data', async (t) => {
+await t.test('a readable file in a lost pack is saved intact, and only its neighbour gives up data', async (t) => {
   const inos: number[] = [];
   for (let at = 0; at < 8; at++) inos.push(await writeFile(pool, `small${at}`, pattern(20_000, at)));
   await pool.namespace.packer.packAll();

@@ -15,7 +15,7 @@ function arriving(content: string, pieceBytes: number): PassThrough {
   return stream;
 }
 
-void t.test('messages arrive whole, however the stream divides them', async (t) => {
+void t.test('messages arrive intact, however the stream divides them', async (t) => {
   for (const pieceBytes of [1, 2, 7, 1000]) {
     const messages = new MessageStream(arriving('"é€"\n{"call":7,"bytes":3}\na\nb{"call":8,"bytes":0}\n\n', pieceBytes), 20);
     t.equal(await messages.readLine(), '"é€"');

@@ -125,7 +125,7 @@ void t.test('no way out of the directory', async (t) => {
   await t.rejects(directory.open('fifo'), { code: 'EINVAL' }, 'a FIFO holds nobody up');
 });
 
-void t.test('large reads and writes arrive whole', async (t) => {
+void t.test('large reads and writes arrive complete', async (t) => {
   const directory = await opened(t, directoryOf(t));
   const file = await directory.open('large', { create: true, write: true });
   const part = Buffer.alloc(3 << 20, 'abcdefg');

@@ -7,7 +7,7 @@ import { MiB } from '../../../src/base/limits.js';
 import { ReserveFile } from '../../../src/disk/device/reserve-file.js';
 import { SimulatedMachine } from '../../support/simulated/machine.js';
 
-void t.test('taken, let go, taken anew', async (t) => {
+void t.test('taken, released, and taken again', async (t) => {
   const machine = new SimulatedMachine(seededRandom(1));
   const medium = machine.addDisk('/d', { capacityBytes: 256 * MiB });
   const disk = machine.open('/d');

@@ -193,7 +193,7 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   await turn();
   t.ok(
     out.every((byte) => byte === 0xaa),
-    'what comes late is not written to memory that was given back',
+    'what comes late is not written to memory that was released',
   );
   t.same(slow.file.disk.health, before, 'late is no error');
   t.same(await io.fetch(geometry, records, 0, out, hedging), [], 'in time again');

@@ -16,7 +16,7 @@ void t.test('known values', async (t) => {
   t.same(encodeShard([Buffer.from([0]), Buffer.from([1])], 2), Uint8Array.of(0xf4));
 });
 
-void t.test('any k of k+m give back all, up to 32 shards', async (t) => {
+void t.test('any k of k+m shards reconstruct all, up to 32 shards', async (t) => {
   const random = seededRandom(3);
   for (const [k, m] of [
     [1, 1],

@@ -34,7 +34,7 @@ export const locationCases: readonly Case[] = [
   },
   {
     code: 'location',
-    name: 'a location that cannot be decoded, of a blob of which one shard is bad and another one is being given back',
+    name: 'a location that cannot be decoded, of a blob of which one shard is bad and another one is being freed',
     break: async (tx) => {
       const location = await locationOf(tx);
       const shards = location.shards.map((place, shard) => (shard === 0 ? place : MISSING));

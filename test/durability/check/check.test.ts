@@ -69,7 +69,7 @@ const cases: readonly Case[] = [
   },
   {
     code: 'next-inode',
-    name: 'counters that cannot be read are counted anew',
+    name: 'counters that cannot be read are recounted',
     break: async (tx) => {
       tx.put(tables.countersKey(), Buffer.from([200, 1]));
     },
@@ -238,7 +238,7 @@ const cases: readonly Case[] = [
   },
   {
     code: 'extent-overlap',
-    name: 'two stretches that overlap are told, not guessed at',
+    name: 'two ranges that overlap are reported, not guessed at',
     break: async (tx) => {
       const { generation } = await inodeOf(tx, inos.small);
       const extent = { kind: 'inline' as const, offset: 10, bytes: 20, data: Buffer.alloc(20) };
@@ -257,7 +257,7 @@ const cases: readonly Case[] = [
   },
   {
     code: 'extent-outside',
-    name: 'a stretch behind the end of its blob',
+    name: 'a range beyond the end of its blob',
     break: async (tx) => {
       const { key, value } = await extentOf(tx, inos.big);
       const extent = decodeExtent(0, value);

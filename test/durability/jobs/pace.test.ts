@@ -33,7 +33,7 @@ t.test('a rate that was a mistake is put right by another one', async (test) => 
   test.notOk(last.asleep);
 });
 
-t.test('who is wanted sleeps no longer, however slow its steps are', async (test) => {
+t.test('a job that is needed sleeps no longer, however slow its steps are', async (test) => {
   const clock = new ManualClock();
   const pace = new Pace({ clock, usage: { inFlight: 1, lastMs: 0 }, share: 0.01 });
   let wanted = false;

@@ -110,7 +110,7 @@ t.test('a source that fails leaves nothing', async (t) => {
   t.same(await readdir(join(disk.directory, BACKUP_DIRECTORY)), []);
 });
 
-t.test('a disk that fails on the way is left out; what it has is no snapshot', async (t) => {
+t.test('a disk that fails on the way is left out; what it has is no index backup', async (t) => {
   const all = await disks(t, 2);
   const [bad, good] = all;
   if (bad === undefined || good === undefined) return;

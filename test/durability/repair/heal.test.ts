@@ -47,7 +47,7 @@ t.test('a disk that returns gets what it missed, and nothing else moves', async 
   await rig.writeMany('before', 6);
   const before = await rig.locations();
   rig.disks.takeOut(2);
-  await rig.writeMany('while it was out', 9);
+  await rig.writeMany('while it was offline', 9);
   const endangered = await countEndangered(rig.index, systemClock);
   test.ok(endangered >= 3);
 
@@ -135,7 +135,7 @@ t.test('files that were deleted behind the pool’s back: the count misses them,
   await checkRows(rig.index);
 });
 
-t.test('a bad shard is rebuilt in its own place’s stead while another disk is out', async (test) => {
+t.test('a bad shard is rebuilt in its own place’s stead while another disk is offline', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
   await rig.writeMany('f', 2);
   const blob = must([...(await rig.locations()).keys()][0], 'a blob');
@@ -144,7 +144,7 @@ t.test('a bad shard is rebuilt in its own place’s stead while another disk is 
   test.ok(await rig.heal().canHelp());
   const { result } = await unfinished(rig.heal().run(new TestContext()));
   test.match(result, { healedBlobs: 1, endangeredBlobs: 0 });
-  test.ok(result.outBlobs >= 1, 'and the blobs on the disk that is out are not whole');
+  test.ok(result.outBlobs >= 1, 'and the blobs on the offline disk are not healthy');
   test.notOk(await rig.heal().canHelp());
 });
 

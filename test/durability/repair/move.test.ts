@@ -68,7 +68,7 @@ t.test('a drained disk is empty, and every blob has all its shards', async (test
   test.same(await rig.differing(), []);
 });
 
-t.test('a disk that is out is drained from the others', async (test) => {
+t.test('an offline disk is drained from the others', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
   await rig.writeMany('f', 10);
   rig.disks.takeOut(2);
@@ -193,7 +193,7 @@ t.test('a file that is deleted while its blob waits to be moved is no damage', a
   test.same(rig.pool.damage, []);
 });
 
-t.test('two who move shards of one blob at a time: no disk gets two, and nothing is left over', async (test) => {
+t.test('two jobs move shards of one blob at once: no disk gets two, and nothing is left over', async (test) => {
   const rig = await DurabilityRig.create(test, { disks: 4, k: 2, m: 1 });
   await rig.writeMany('f', 1);
   await rig.pool.syncAll();
@@ -233,7 +233,7 @@ async function moveInVain(rig: DurabilityRig, location: Location): Promise<void>
   await new Rebuilder({ ...rig.options, namespace: { metadataStore, pins, moved } }).rebuild(location, [0]);
 }
 
-t.test('a disk that took a shard leaves before the blob’s row names it: what replaces the shard is not given back', async (test) => {
+t.test('a disk that took a shard leaves before the blob’s row names it: what replaces the shard is not freed', async (test) => {
   const rig = await DurabilityRig.create(test, { disks: 5, k: 2, m: 1 });
   await rig.write('f', 100 * KiB);
   await rig.pool.syncAll();

@@ -340,7 +340,7 @@ t.test('an inconsistent blob is repaired once a right record is back', async (te
   await pool.expectIntact(test);
 });
 
-t.test('no verdict is recorded while a shard is on a disk that is out', async (test) => {
+t.test('no verdict is recorded while a shard is on an offline disk', async (test) => {
   const pool = await OneBlob.create(test);
   pool.forge(0, 'noise');
   for (const shard of [4, 5]) pool.rig.disks.takeOut(pool.diskOf(shard));

@@ -164,7 +164,7 @@ t.test('what cannot be repaired is said', async (test) => {
   test.match(message, /3 damaged records could not be repaired/);
 });
 
-t.test('a disk that is out, or leaves, is left out and named; the others are read', async (test) => {
+t.test('a disk that is offline, or leaves, is skipped and named; the others are read', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
   await rig.writeMany('f', 5);
   rig.disks.takeOut(3);
@@ -184,7 +184,7 @@ t.test('records that nothing names are counted after a second look, and stay', a
   test.ok(await rig.storage.verify(location), 'nothing was deleted');
 });
 
-t.test('space that is about to be given back is not left over', async (test) => {
+t.test('space that is about to be freed is not left over', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
   await rig.writeMany('f', 3);
   await rig.remove('f1');

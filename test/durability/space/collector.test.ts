@@ -78,7 +78,7 @@ t.test('a long cut is finished by the next start before anything is served', asy
   }
 });
 
-t.test('space that cannot be given back now is tried again', async (test) => {
+t.test('space that cannot be freed now is tried again', async (test) => {
   const pool = await openPool(test);
   await writeFile(pool.namespace, ROOT, 'f', pattern(50_000, 1));
   await pool.namespace.unlink(ROOT, 'f', root);
@@ -136,7 +136,7 @@ t.test('more refusals than are remembered stop a round; the rows stay, and all g
   test.equal(storage.blobs.size, 0);
 });
 
-t.test('whoever finds no room gets the space of what was deleted', async (test) => {
+t.test('a writer that finds no room gets the space of what was deleted', async (test) => {
   const storage = new MemoryStorage();
   storage.capacityBytes = 500_000;
   const pool = await openPool(test, { storage });
@@ -161,12 +161,12 @@ t.test('whoever finds no room gets the space of what was deleted', async (test) 
   }
   test.ok(collector.status().freedBlobs >= 20);
   await writeFile(namespace, ROOT, 'most', pattern(350_000, 4));
-  test.equal(await code(writeFile(namespace, ROOT, 'more', pattern(100_000, 5))), 'ENOSPC', 'nothing is left to give back');
+  test.equal(await code(writeFile(namespace, ROOT, 'more', pattern(100_000, 5))), 'ENOSPC', 'nothing is left to free');
   const { ino } = must(await namespace.lookup(ROOT, 'kept', root), 'the name is there');
   test.ok((await contentOf(namespace, ino)).equals(pattern(100_000, 1)));
 });
 
-t.test('what was given back since the pool was looked at last is room, too', async (test) => {
+t.test('what was freed since the pool was looked at last is room, too', async (test) => {
   const storage = new MemoryStorage();
   storage.capacityBytes = 500_000;
   const pool = await openPool(test, { storage });

@@ -72,7 +72,7 @@ t.test('many files, most of them deleted: space and files come back', async (tes
   test.same(await rig.differing(), [], 'whole, not just readable');
 });
 
-t.test('disks that give back whole files alone: what was deleted right before a stop comes back in the next life', async (test) => {
+t.test('disks that can free only whole files: what was deleted right before a stop comes back in the next life', async (test) => {
   const rig = await DurabilityRig.create(test, { disks: 3, k: 2, m: 1, segmentBytesMax: 64 * MiB });
   for (const disk of [1, 2, 3]) rig.pool.backend.medium(disk).wholeFiles = true;
   for (let file = 0; file < 10; file++) await rig.write(`f${file}`, 4 * MiB);

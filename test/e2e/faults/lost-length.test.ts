@@ -41,7 +41,7 @@ t.test('appended to after failed write-back', async (t) => {
   t.teardown(() => Promise.all([codeOf(file.close()), codeOf(other.close())]).then(() => undefined));
   const away = [0, 1, 2].map((i) => must(pool.disks[i], 'a disk'));
   for (const disk of away) await rename(disk, `${disk}.away`);
-  await until('three disks are out', () => online(pool, 3), 60_000);
+  await until('three disks are offline', () => online(pool, 3), 60_000);
   await file.write(pattern(2_000_000, 2));
   t.match(await codeOf(file.sync()), /^(EIO|EROFS)$/, 'it is lost, and told');
   t.match(await codeOf(other.sync()), /^(EIO|EROFS)$/, 'to every handle');
@@ -51,7 +51,7 @@ t.test('appended to after failed write-back', async (t) => {
 
   t.equal((await file.stat()).size, OLD.length + 2_000_000, 'the kernel keeps its length');
   // The kernel knew of the loss and answered fsync itself, so a write gets the error too.
-  t.match(await codeOf(file.write('behind')), /^(EIO|EROFS)$/, 'who writes on is told');
+  t.match(await codeOf(file.write('behind')), /^(EIO|EROFS)$/, 'a program that keeps writing gets the error');
   await file.write('behind');
   t.equal(await codeOf(file.sync()), 'EIO', 'appended behind what is lost');
   await codeOf(other.write('behind', OLD.length + 2_000_000));
@@ -63,7 +63,7 @@ t.test('appended to after failed write-back', async (t) => {
   if (kernelForgets()) {
     await until('the kernel forgot its length', async () => (await readFile(pool.at('f'))).length === OLD.length, 30_000);
     await appendFile(pool.at('f'), 'again');
-    t.ok((await readFile(pool.at('f'))).equals(Buffer.concat([OLD, Buffer.from('again')])), 'opened anew it can be appended to');
+    t.ok((await readFile(pool.at('f'))).equals(Buffer.concat([OLD, Buffer.from('again')])), 'once reopened, it can be appended to');
   } else {
     t.comment(`Linux ${release()} cannot be told to forget a file: it is emptied instead`);
     await writeFile(pool.at('f'), OLD);

@@ -151,7 +151,7 @@ t.test('the kernel cuts the connection while requests are under way', { skip }, 
   await until('the reader waits', async () => ((await daemon.ask('stats')).underWay as number) >= 1);
   const control = await fusectl(t);
   await fs.writeFile(`${control}/${connection}/abort`, '1');
-  t.match((await reader).stderr, /connection|Transport|Input\/output|No such device/i, 'the one who waits');
+  t.match((await reader).stderr, /connection|Transport|Input\/output|No such device/i, 'the waiting caller');
   for (const program of programs) t.match(await program.end(), connectionLost);
   await daemon.ask('letGo').catch(() => undefined);
   t.match(await daemon.event('closed'), { handles: 0, underWay: 0, openFiles: 0 });

@@ -145,7 +145,7 @@ t.test('write-back that fails: errno, and cached pages must go', async (t) => {
   const write = (flags: number): Buffer =>
     message(Opcode.WRITE, attributes.ino, Buffer.concat([words(handle, 0, 0, 0, 1, flags, 0, 0, 0, 0), Buffer.from('x')]));
   t.equal(errno((await send(write(0)))[0]), 5);
-  t.same(invalidated, [], 'whoever wrote directly knows');
+  t.same(invalidated, [], 'a direct writer gets the error');
   t.equal(errno((await send(write(1)))[0]), 5);
   t.same(invalidated, [attributes.ino]);
 });
@@ -165,7 +165,7 @@ t.test('too much under way pauses the channel; the end of it resumes', async (t)
   t.equal(channel.replies.length, FUSE_REQUESTS_MAX);
 });
 
-t.test('the channel hears when a few small reads and syncs are all that is under way', async (t) => {
+t.test('the channel is notified when a few small reads and syncs are all that is under way', async (t) => {
   const gates: (() => void)[] = [];
   const held = (): Promise<void> => new Promise((resolve) => gates.push(resolve));
   const namespace = new MemoryNamespace();

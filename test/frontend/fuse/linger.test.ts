@@ -46,7 +46,7 @@ async function openChannel(t: Test, lingerMicroseconds: number): Promise<FuseCha
   return channel;
 }
 
-t.test('awake while a reply is awaited, and what else comes is heard', async (t) => {
+t.test('awake while a reply is awaited, and other requests are received', async (t) => {
   const channel = await openChannel(t, 60_000_000);
   t.ok(await sleeps(), 'not before');
   channel.awaitsBrief = true;

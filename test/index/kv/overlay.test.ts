@@ -71,7 +71,7 @@ t.test('what is taken away from its front is not read again with each step', asy
   t.equal(layers.rowsRead, 2 * 4096 + 3, 'once to be taken, once to be found hidden');
 });
 
-t.test('who asks for one row behind many that went (rmdir) does not scan for each', async (t) => {
+t.test('a scan for one row behind many deleted ones (rmdir) does not scan for each', async (t) => {
   const layers = full(1000);
   for (let number = 0; number < 999; number++) layers.set(number, null);
   t.equal(shown(layers.scan({ start: keyOf(0), end: keyOf(5000), limit: 1 })), '999old');

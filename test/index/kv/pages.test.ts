@@ -56,10 +56,10 @@ t.test('rows come and go meanwhile', async (test) => {
     seen,
     [...Array(30).keys(), 40].filter((number) => number !== 15),
   );
-  test.equal(turns, 3, 'others had their turn in between');
+  test.equal(turns, 3, 'it yielded in between');
 });
 
-t.test('who has enough stops', async (test) => {
+t.test('a caller can stop early', async (test) => {
   const from = table(35);
   for await (const rows of pages(from, all)) {
     test.equal(rows.length, 10);

@@ -172,7 +172,7 @@ const keyDamage: readonly [name: string, change: (page: Buffer) => void, found: 
 ];
 
 for (const [name, change, found] of keyDamage)
-  t.test(`every row is whole, but ${name}`, async (test) => {
+  t.test(`every row is intact, but ${name}`, async (test) => {
     const { file } = await damagedFile(test, (path) => changeKeyIndex(path, change));
     test.throws(() => file.verify(() => undefined), found);
   });

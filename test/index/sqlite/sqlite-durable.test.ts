@@ -369,7 +369,7 @@ t.test('a call that hangs is left behind: ETIMEDOUT, counted, refused until the 
   blocker.exec('COMMIT');
   blocker.close();
   const back = await anew;
-  t.match(String(back.point?.position), /^[01]$/, 'the disk came back anew');
+  t.match(String(back.point?.position), /^[01]$/, 'the disk came back with a new replica');
   await back.close();
   while (threads.stuck > 0) await turn();
   const again = await store.open(disk, DIRECTORY);

@@ -100,7 +100,7 @@ t.test('a durable replica shrinks behind the batches that delete', async (t) => 
   await again.close();
 });
 
-t.test('one that an earlier version made is written anew when it is opened', async (t) => {
+t.test('one that an earlier version made is rewritten when it is opened', async (t) => {
   const { file, disk, open } = await replicaPlace(t);
   const replica = await open();
   const filling = entries(emptyPoint, written);

@@ -159,7 +159,7 @@ t.test('damage is found at the start, or by the read that meets it; the file goe
   t.notOk(existsSync(replica.path), 'the next start does not meet it again');
   t.throws(() => replica.apply(seededEntry(at)), { name: 'AssertionError' });
   await replica.rebuildFrom(undefined);
-  t.same(replica.point, emptyPoint, 'and it can be made anew');
+  t.same(replica.point, emptyPoint, 'and it can be created again');
   await replica.close();
 
   writeFileSync(replica.path, 'no database');

@@ -133,7 +133,7 @@ async function onePool(t: Checks, kills: number, seed: number, isMixed: boolean)
   for (const name of await readdir(pool.mountpoint)) await rm(pool.at(name), { recursive: true });
   await pool.ostraka(['sync', pool.name]);
   await until(
-    'what was unlinked, and what the kills left behind, gives its space back',
+    'what was unlinked, and what the kills left behind, is freed',
     async () => (await pool.status()).used_bytes < EMPTY_BYTES,
     60_000,
   );

@@ -39,7 +39,7 @@ t.test('read-only disks', async (t) => {
 
   await remount('ro', [1]);
   await pool.mount();
-  t.equal(await out(), 1, 'one that cannot be written is out');
+  t.equal(await out(), 1, 'one that cannot be written is offline');
   await writeFile(pool.at('new'), 'written');
   await pool.unmount();
   await remount('rw', [1]);

@@ -13,13 +13,13 @@ import { differences, digests } from '../../support/tree.js';
 /** The last one has no vote. */
 const SLOW = 6;
 
-t.test('one of six disks hangs: it is out, and back by itself with all that it missed', async (t) => {
+t.test('one of six disks hangs: it goes offline, and returns by itself with all that it missed', async (t) => {
   const pool = await TestPool.create(t, { loopBytes: 700 * MiB });
   const want = await filled(pool);
   const thaw = await freeze(t, pool, HUNG);
   // Begun while the pool still waits for the disk: it ends all the same, while that hangs on.
   for (let n = 0; n < 4; n++) await writeDurably(pool, `during-${n}`, want);
-  t.equal(await stateOf(pool, HUNG), 'offline', 'it is said to be out');
+  t.equal(await stateOf(pool, HUNG), 'offline', 'it is reported as offline');
   t.ok((await pool.status()).endangered_blobs > 0, 'what lacks a shard is counted');
   await writeSmall(pool, 'small', 3000, want);
   for (let n = 4; n < 20; n++) await writeDurably(pool, `during-${n}`, want);

@@ -43,7 +43,7 @@ async function unmountCleanly(t: Test): Promise<void> {
   const complaints = (await pool.daemonLog()).filter((line) =>
     /EMFILE|too many open|internal error|ended with|is out|is offline/i.test(line),
   );
-  t.same(complaints.slice(0, 5), [], 'the log shows no crash, no shortage and no disk that went out');
+  t.same(complaints.slice(0, 5), [], 'the log shows no crash, no shortage and no disk that went offline');
 }
 
 for (let mount = 0; mount < MOUNTS; mount++) {

@@ -131,7 +131,7 @@ for (const fileSystem of ['ext4', 'xfs'] as const)
       t.comment(`${what}: ${most}`);
     };
     // Four shards hold the bytes; a pack is kept as long as half of it is used.
-    await settled('what was deleted gives its space back', KEPT_BYTES + (2 * leftBytes) / 4);
+    await settled('what was deleted is freed', KEPT_BYTES + (2 * leftBytes) / 4);
     await TestPool.dropCaches();
     for (const [name, content] of left) t.ok(content.equals(await readFile(pool.at(name))), `${name} is whole`);
 

@@ -23,7 +23,7 @@ async function voting(pool: TestPool): Promise<number[]> {
   return found;
 }
 
-t.test('(f) an index snapshot restored after all voters were lost', async (t) => {
+t.test('(f) an index backup restored after all voters were lost', async (t) => {
   const pool = await TestPool.create(t, { disks: 6, loopBytes: LOOP_BYTES });
   await pool.mount();
   await mkdir(pool.at('kept'));
@@ -44,7 +44,7 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
     Number((await run('du', ['-s', '-B1', join(disk, 'segments')])).stdout.split('\t')[0]);
   const before = await Promise.all(pool.disks.map(spaceOf));
   await rm(pool.at('doomed'));
-  await until('its space is given back', async () => {
+  await until('its space is freed', async () => {
     const now = await Promise.all(pool.disks.map(spaceOf));
     return now.every((bytes, index) => bytes < (before[index] ?? 0));
   });

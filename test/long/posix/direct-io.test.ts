@@ -112,7 +112,7 @@ for (const fileSystem of ['ext4', 'xfs'] satisfies FileSystem[]) {
 }
 
 for (const fileSystem of ['ext4', 'xfs', 'btrfs'] satisfies FileSystem[]) {
-  t.test(`${fileSystem}: scrub finds and mends what has rotted below the page cache`, async (t) => {
+  t.test(`${fileSystem}: scrub finds and repairs what has rotted below the page cache`, async (t) => {
     const pool = await TestPool.create(t, { ...DISKS, fileSystem });
     await pool.mount();
     // Small records are read many at a time, large ones each by itself.
@@ -176,7 +176,11 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
   t.same([await errorsOf(MiB), await errorsOf(MiB / 2)], [1, 0], 'a full request asks the disk, a smaller one the cache');
   const copies = records.map((record) => ({ ...record, offset: 2 * data.length }));
   const parity = copies.map((record) => ({ ...record, shard: 1 }));
-  t.match(await io.remake({ ...geometry, m: 1 }, records, parity), { sources: [{ shard: 0 }] }, 'who makes others of it is told');
+  t.match(
+    await io.remake({ ...geometry, m: 1 }, records, parity),
+    { sources: [{ shard: 0 }] },
+    'remaking other shards from it reports the damage',
+  );
   t.same(await io.remake(geometry, records, copies), { sources: [], targets: [], enough: true }, 'heal copies it from there');
   t.same(await io.verify(geometry, copies), []);
 });

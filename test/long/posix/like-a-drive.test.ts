@@ -23,7 +23,7 @@ await pool.mount();
 const local = await mkdtemp(join(tmpdir(), 'ostraka-local-'));
 t.teardown(() => rm(local, { recursive: true, force: true }));
 
-t.test('locks: fcntl, open file description, flock; blocking, given back, interrupted', async (t) => {
+t.test('locks: fcntl, open file description, flock; blocking, released, interrupted', async (t) => {
   const kept = await python('locks.py', pool.mountpoint);
   t.same(
     kept.filter((line) => !line.startsWith('kept ')),
@@ -228,7 +228,7 @@ t.test('reading moves no access time, and the mount says so', async (t) => {
   t.equal((await stat(pool.at('f'))).atime.getUTCFullYear(), 2001);
 });
 
-t.test('who holds a lock keeps the mount and the lock', async (t) => {
+t.test('a program that holds a lock keeps the mount and the lock', async (t) => {
   const holder = spawn('flock', [pool.at('f'), 'cat'], { stdio: ['pipe', 'pipe', 'inherit'] });
   t.teardown(() => void holder.kill('SIGKILL'));
   holder.stdin.write('held\n');

@@ -26,7 +26,7 @@ async function df(path: string): Promise<number[]> {
   return (stdout.trim().split('\n')[1] ?? '').trim().split(/\s+/).map(Number);
 }
 
-t.test('bytes: df shows the limit, programs are told, what fits is whole', async (t) => {
+t.test('bytes: df shows the limit, programs are told, what fits is intact', async (t) => {
   const dir = pool.at('bytes');
   await mkdir(dir);
   const set = (await pool.json(['quota', 'set', dir, '--bytes', '20M'])) as QuotaReport;
@@ -57,13 +57,13 @@ t.test('bytes: df shows the limit, programs are told, what fits is whole', async
   t.match(await shown(dir), [{ bytes_used: 15 * MiB, inodes_used: 2 }]);
 
   t.equal((await program('dd', `if=${pool.at('other')}`, `of=${dir}/copy`, 'bs=1M', 'conv=notrunc')).code, 0, 'overwriting needs no room');
-  t.equal((await program('cp', pool.at('source'), `${dir}/copy`)).code, 0, 'nor does writing anew');
+  t.equal((await program('cp', pool.at('source'), `${dir}/copy`)).code, 0, 'nor does rewriting');
   t.ok((await readFile(`${dir}/copy`)).equals(content));
   await run('sync', [`${dir}/copy`]);
   t.match(await shown(dir), [{ bytes_used: 15 * MiB }]);
 });
 
-t.test('a program that goes on writing hears of it, long before it closes', async (t) => {
+t.test('a program that keeps writing gets the error, long before it closes', async (t) => {
   const dir = pool.at('stream');
   await mkdir(dir);
   await pool.ostraka(['quota', 'set', dir, '--bytes', '8M']);

@@ -92,7 +92,7 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
   t.equal(await sha256(at('big')), bigSum);
   t.equal(join(pool.mountpoint, 'big'), at('big'));
 
-  await t.test('deleting everything gives the space back to the count', async (t) => {
+  await t.test('deleting everything frees the space in the count', async (t) => {
     const full = await pool.status();
     t.ok(full.used_bytes > 2 * 1024 ** 3, `used ${full.used_bytes}`);
     await run('sh', ['-c', `rm -rf "${pool.mountpoint}"/*`], { limitMs: 240_000 });

@@ -131,10 +131,7 @@ t.test('rsync -aHAXS, tar --acls --xattrs --sparse, cp', { skip }, async (t) => 
     t.same(differences(withoutSockets(want), await describeFully(place.at('tar'))), [], 'unpacked on the mount');
     await sparseIsSparse(t, place.at('tar'));
     await run('tar', [...kept, '-C', place.at('tar'), '-cf', place.at('again.tar'), '.']);
-    t.ok(
-      (await stat(place.at('again.tar'))).size < (await stat(place.at('from.tar'))).size + MiB,
-      'holes are found by the one who reads, too',
-    );
+    t.ok((await stat(place.at('again.tar'))).size < (await stat(place.at('from.tar'))).size + MiB, 'holes are found by the reader, too');
     await run('tar', [...kept, '-C', place.at('tar'), '--compare', '-f', place.at('from.tar')]);
     await mkdir(back);
     await run('tar', [...kept, '-C', back, '-xpf', place.at('again.tar')]);

@@ -56,7 +56,7 @@ t.test('a Maildir in use', { skip }, async (t) => {
   const place = await Place.create(t);
   const make = (directory: string): Promise<unknown> => run('mkdir', ['-p', ...['tmp', 'new', 'cur'].map((name) => join(directory, name))]);
 
-  await t.test('each message is delivered once, and whole', async (t) => {
+  await t.test('each message is delivered once, and intact', async (t) => {
     const directory = place.at('mail');
     await make(directory);
     const { deliveries, readers } = begin(t, directory, COUNT);

@@ -45,7 +45,7 @@ t.test('a deleted file whose location is damaged keeps the space of no others', 
   const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
   await collector.collect();
   test.equal(storage.usedBytes, BLOB);
-  test.equal(await freeRows(pool), 1, 'what was given back is forgotten');
+  test.equal(await freeRows(pool), 1, 'what was freed is forgotten');
   test.match(collector.status(), { waitingBlobs: 1, failure: { code: 'EIO' } }, 'and it is said');
 });
 
@@ -127,7 +127,7 @@ t.test('small pieces of a large file are packed once one of them is no longer da
   test.equal((await waiting()).length, 0);
 });
 
-t.test('a pack that the index refuses is given back', async (test) => {
+t.test('a pack that the index refuses is freed', async (test) => {
   const pool = await openPool(test);
   const { namespace, storage, log } = pool;
   for (let file = 0; file < 30; file++) await writeFile(namespace, ROOT, `f${file}`, pattern(1500, file));
@@ -142,7 +142,7 @@ t.test('a pack that the index refuses is given back', async (test) => {
   await checkRows(pool.index);
 });
 
-t.test('holes in the middle of many blobs give their space back by themselves', async (test) => {
+t.test('holes in the middle of many blobs are freed automatically', async (test) => {
   const clock = new ManualClock();
   const pool = await openPool(test, { clock });
   const { namespace, storage } = pool;

@@ -37,7 +37,7 @@ t.test('files of many sizes read back, before and after the commit', async (test
     await namespace.flush(ino, handle);
     test.ok((await readAll(namespace, ino, handle, 0, bytes + 10)).equals(data), `${bytes} bytes after flush`);
     await namespace.release(ino, handle);
-    test.ok((await contentOf(namespace, ino)).equals(data), `${bytes} bytes anew`);
+    test.ok((await contentOf(namespace, ino)).equals(data), `${bytes} bytes, rewritten`);
     const stat = await namespace.getattr(ino);
     test.equal(stat.size, bytes);
     test.equal(stat.blocks, Math.max(1, Math.ceil(bytes / 512)), 'an empty file is told to take room, too');
@@ -71,7 +71,7 @@ t.test('writes in any order, holes, overwrites across windows', async (test) => 
   test.ok((await contentOf(namespace, ino)).equals(model));
 });
 
-t.test('memory is given back while a commit is under way, and new writes go on', async (test) => {
+t.test('memory is released while a commit is under way, and new writes go on', async (test) => {
   const { namespace, storage } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -137,7 +137,7 @@ t.test('a failed store poisons: told to each handle, the last version stands', a
   await namespace.write(ino, one, 0, pattern(200_000, 2), root);
   test.equal(await codeOf(() => namespace.flush(ino, one)), 'EIO');
   test.equal(await codeOf(() => namespace.flush(ino, one)), 'EIO', 'the first one may have been that of a child that ended');
-  test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'EIO', 'no close takes it from who saves');
+  test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'EIO', 'no close takes it from the caller of fsync');
   test.equal(await codeOf(() => namespace.fsync(ino, one, false)), 'none', 'once');
   test.equal(await codeOf(() => namespace.flush(ino, one)), 'none');
   test.equal(await codeOf(() => namespace.fsync(ino, two, false)), 'EIO', 'the reader too');
@@ -155,7 +155,7 @@ t.test('a failed store poisons: told to each handle, the last version stands', a
   test.equal(namespace.status().dirtyBytes, 0);
 });
 
-t.test('who writes on hears of a loss from write, and all the same from the next close and from fsync', async (test) => {
+t.test('a program that keeps writing gets the error from write, and also from the next close and from fsync', async (test) => {
   for (const code of ['EIO', 'ENOSPC'] as const) {
     const { namespace, storage } = await openPool(test);
     const ino = await writeFile(namespace, ROOT, 'f', pattern(200_000, 1));
@@ -177,7 +177,7 @@ t.test('who writes on hears of a loss from write, and all the same from the next
   }
 });
 
-t.test('a poisoned upload leaves nothing in the index but what the collector takes', async (test) => {
+t.test('a poisoned write-back leaves nothing in the index but what the collector takes', async (test) => {
   const { namespace, storage, index } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -445,7 +445,7 @@ t.test('a write across two pieces as long as they get fits into a transaction, w
   test.ok((await contentOf(namespace, ino)).equals(model));
 });
 
-t.test('who waits for room gets it from a scratch file that is closed meanwhile', async (test) => {
+t.test('a writer that waits for room gets it from a scratch file that is closed meanwhile', async (test) => {
   const storage = new MemoryStorage(1 << 20);
   const { namespace } = await openPool(test, { storage, settings: { writeBackBytesMax: 8 << 20 } });
   const scratch = await namespace.create(ROOT, 'scratch', 0o644, O_RDWR, root);

@@ -246,7 +246,7 @@ t.test('SEEK_DATA and SEEK_HOLE in a file of many pieces: each looks at a few, a
   await namespace.release(ino, reader);
 });
 
-t.test('what takes many steps lets others have their turn', async (test) => {
+t.test('an operation of many steps yields between them', async (test) => {
   const { namespace } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -254,10 +254,10 @@ t.test('what takes many steps lets others have their turn', async (test) => {
   for (let piece = 0; piece < pieces; piece++) await namespace.write(ino, handle, piece * 100, pattern(10, piece), root);
   // Four times as many extents in a step as are cut in one.
   const written = await turnsDuring(() => namespace.flush(ino, handle));
-  test.ok(written >= 2, `${written} turns for a commit`);
+  test.ok(written >= 2, `${written} yields for a commit`);
   await namespace.release(ino, handle);
   const cut = await turnsDuring(() => namespace.setattr(ino, { size: pieces * 10 }, root));
-  test.ok(cut >= 8, `${cut} turns for a cut`);
+  test.ok(cut >= 8, `${cut} yields for a cut`);
   const content = await contentOf(namespace, ino);
   test.equal(content.length, pieces * 10);
   for (let piece = 0; piece < pieces / 10; piece++)

@@ -97,7 +97,7 @@ t.test('what is open goes on', async (t) => {
   t.equal(after.status().inodes, 1, 'and then it is gone');
 });
 
-t.test('what was not saved is told to who wrote it, and nobody reads something else in its place', async (t) => {
+t.test('what was not saved is reported to its writer, and no reader gets something else in its place', async (t) => {
   const unsaved = newTable();
   const pool = await openPool(t, { unsaved });
   const { namespace } = pool;
@@ -110,7 +110,7 @@ t.test('what was not saved is told to who wrote it, and nobody reads something e
     t.equal(await codeOf(() => after.read(ino, writer, 0, 10)), 'EIO', `read, ${round}`);
     t.equal(await codeOf(() => after.fsync(ino, writer)), 'EIO', `fsync, ${round}`);
   }
-  t.same(await readAll(after, ino, reader, 0, 5000), pattern(1000, 1), 'who only reads sees what is saved');
+  t.same(await readAll(after, ino, reader, 0, 5000), pattern(1000, 1), 'a reader sees what is saved');
   t.same(invalidated, [ino]);
   // The kernel believes it to be 2000 long: what is appended there would leave a hole.
   const third = await after.open(ino, O_RDWR, root);
@@ -124,7 +124,7 @@ t.test('what was not saved is told to who wrote it, and nobody reads something e
   t.same(unsavedIn(unsaved), []);
 });
 
-t.test('a log that went on after a loss, without one who only has it open for writing, goes on in the next process', async (t) => {
+t.test('a log that went on after a loss, without a handle that only has it open for writing, goes on in the next process', async (t) => {
   let laterMs = 0;
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
   const unsaved = newTable();
@@ -140,13 +140,13 @@ t.test('a log that went on after a loss, without one who only has it open for wr
   t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'none');
   const { namespace: after } = await next(t, pool, unsaved, [opened(ino, writer), opened(ino, idle)]);
   t.same(await readAll(after, ino, writer, 31_000, 10), pattern(10, 3), 'all that it has written since is there');
-  t.equal(await codeOf(() => after.fsync(ino, writer)), 'EIO', 'nobody knows any more who has heard of the loss');
+  t.equal(await codeOf(() => after.fsync(ino, writer)), 'EIO', 'it is no longer known which handles reported the loss');
   await after.write(ino, writer, 31_010, pattern(10, 4), root);
   t.equal(await codeOf(() => after.fsync(ino, writer)), 'none');
   t.equal(await codeOf(() => after.fsync(ino, idle)), 'EIO');
 });
 
-t.test('who was told of a failure, and went on, goes on', async (t) => {
+t.test('a writer that got an error and continued can still continue', async (t) => {
   const unsaved = newTable();
   const pool = await openPool(t, { unsaved });
   const { namespace, storage } = pool;
@@ -164,7 +164,7 @@ t.test('who was told of a failure, and went on, goes on', async (t) => {
   t.equal(await codeOf(() => after.fsync(ino, handle)), 'EIO', 'the kernel still has its length wrong');
 });
 
-t.test('fsync says that data is lost, whoever heard it before, from the next process too', async (t) => {
+t.test('fsync says that data is lost, even if the error was already reported, from the next process too', async (t) => {
   const [unsaved, written] = [newTable(), newTable()];
   const pool = await openPool(t, { unsaved, written });
   const { namespace, storage } = pool;
@@ -251,7 +251,7 @@ t.test(`nothing is lost in silence, ${SEEDS} histories`, async (t) => {
       if (saved.equals(seen.get(ino) ?? saved)) continue;
       lost++;
       if (!noted.has(ino)) t.fail(`seed ${seed}: ${name} is another one, and nobody knows`);
-      if ((await codeOf(() => after.fsync(ino, handle))) !== 'EIO') t.fail(`seed ${seed}: who wrote ${name} is not told`);
+      if ((await codeOf(() => after.fsync(ino, handle))) !== 'EIO') t.fail(`seed ${seed}: the writer of ${name} gets no error`);
     }
     for (const { ino, handle } of files) await codeOf(() => after.release(ino, handle));
   }
@@ -294,7 +294,7 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
         t.ok((await contentOf(after.namespace, ino)).equals(now), `seed ${seed}: ${name} is saved`);
       } else {
         told++;
-        t.ok(noted.has(ino) && code === 'EIO', `seed ${seed}: ${name} is another one, and who wrote it is told (${code})`);
+        t.ok(noted.has(ino) && code === 'EIO', `seed ${seed}: ${name} is another one, and its writer gets an error (${code})`);
       }
     }
     for (const { ino, handle } of files) await codeOf(() => after.namespace.release(ino, handle));
@@ -400,7 +400,7 @@ t.test('a restore that comes to nothing leaves the last committed version', asyn
       // The kernel has dropped the next page.
     });
     t.same(restored, []);
-    t.equal(await codeOf(() => after.namespace.fsync(ino, handle)), 'EIO', `${slowMs}: who wrote it is told`);
+    t.equal(await codeOf(() => after.namespace.fsync(ino, handle)), 'EIO', `${slowMs}: its writer gets an error`);
     const left = await contentOf(after.namespace, ino);
     t.ok(left.equals(old), `${slowMs}: the last committed version stands (${left.length} bytes are left)`);
   }

@@ -16,7 +16,7 @@ function bring(budget: Budget, through: string[], name: string, bytes: number): 
   else void room.then(() => through.push(name));
 }
 
-t.test('whoever overdraws it waits, first come first served', async (t) => {
+t.test('a writer that overdraws it waits, first come first served', async (t) => {
   const budget = new Budget(16 * MiB);
   const through: string[] = [];
   bring(budget, through, 'a', 16 * MiB);
@@ -32,7 +32,7 @@ t.test('whoever overdraws it waits, first come first served', async (t) => {
   t.equal(budget.usedBytes, 16 * MiB);
 });
 
-t.test('who brings little passes those who bring much, within a bound', async (t) => {
+t.test('a small write passes large ones, within a bound', async (t) => {
   const budget = new Budget(16 * MiB);
   const through: string[] = [];
   bring(budget, through, 'large', 16 * MiB);
@@ -49,7 +49,7 @@ t.test('who brings little passes those who bring much, within a bound', async (t
   t.equal(through.length, 2 + few, 'the bound holds for small ones, too, whatever the others brought');
   budget.give(2 * BUDGET_SMALL_BYTES_MAX);
   await setImmediate();
-  t.same(through.slice(-2), ['too many', 'the next'], 'in their order, and before those who bring much');
+  t.same(through.slice(-2), ['too many', 'the next'], 'in their order, and before the large writes');
   budget.give(budget.usedBytes - 16 * MiB);
   await setImmediate();
   t.same(through.slice(-2), ['larger', 'as much']);

@@ -101,11 +101,11 @@ t.test('a file with a blob of which nobody can tell how many refer to it is left
   test.match(logged.join(), new RegExp(`skipped inode ${file.ino} because`));
   test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
   await mend();
-  test.match(await namespace.packer.repackAll(), { windows: WINDOWS }, 'once the row is repaired it has its turn');
+  test.match(await namespace.packer.repackAll(), { windows: WINDOWS }, 'once the row is repaired it is processed');
   test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
 });
 
-t.test('a file whose pages were written anew is whole again, and takes only its own space', async (test) => {
+t.test('a file whose pages were rewritten is defragmented, and takes only its own space', async (test) => {
   const { pool, file } = await fragmented(test);
   test.ok((await extentsOf(pool, file.ino)).length > 1000);
   const repacked = await pool.namespace.packer.repackAll();
@@ -225,7 +225,7 @@ t.test('what is shared with a copy, what is in few pieces and what is spread thi
   for (const { ino, shadow } of [file, few]) test.ok((await contentOf(namespace, ino)).equals(shadow));
 });
 
-t.test('nothing is left of a window when its turn comes', async (test) => {
+t.test('nothing is left of a window when the packer reaches it', async (test) => {
   let scans = 0;
   let act = (): Promise<void> => Promise.resolve();
   const wrap = (index: IndexStore): IndexStore =>
@@ -290,7 +290,7 @@ t.test('a pool without room for both is left as it is, and a pass goes on where 
   test.same(
     extents.slice(-WINDOWS),
     [WINDOW - 29 * 1024 - PAGE, ...new Array<number>(WINDOWS - 1).fill(WINDOW)],
-    'the others had their turn',
+    'the others were processed',
   );
   test.equal(await windowsWithRoom(6), 1);
   test.same(await extentsOf(pool, file.ino), new Array<number>(WINDOWS).fill(WINDOW));
@@ -369,7 +369,7 @@ t.test('of very many small pieces the first are remembered, and from where on to
   test.end();
 });
 
-t.test('many files of a few hundred lines each are looked through while others have their turn', async (test) => {
+t.test('many files of a few hundred lines each are scanned in steps that yield', async (test) => {
   let most = 0;
   let before = 0;
   const turn = (): Promise<void> => {
@@ -383,7 +383,7 @@ t.test('many files of a few hundred lines each are looked through while others h
   before = scanned.rows;
   await pool.namespace.packer.packAll();
   test.notOk((await rowsByTable(pool.index)).has('k'), 'nothing is left to do');
-  test.ok(most <= 3 * CHANGE_STEP_ROWS, `${most} rows in one turn`);
+  test.ok(most <= 3 * CHANGE_STEP_ROWS, `${most} rows in one event-loop tick`);
 });
 
 t.test('what is known of a file is forgotten while it is looked through: all of it is packed', async (test) => {

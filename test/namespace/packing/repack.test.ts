@@ -66,7 +66,7 @@ t.test('packs with enough in them, and those shared with files far away, are lef
   test.same(await same(pool, kept), []);
 });
 
-t.test('files that change, go or are read while their pack is packed anew', async (test) => {
+t.test('files that change, go or are read while their pack is repacked', async (test) => {
   const pool = await openPool(test);
   const { namespace, storage } = pool;
   const kept = await filled(pool, 200, (file) => file % 10 === 0);
@@ -117,7 +117,7 @@ t.test('a pack of which nobody can tell how many refer to it stays, and the spac
   await collect(pool);
   test.same(await same(pool, kept), []);
   await mend();
-  test.match(await namespace.packer.repackAll(), { sparsePacks: 1 }, 'once the row is repaired it has its turn');
+  test.match(await namespace.packer.repackAll(), { sparsePacks: 1 }, 'once the row is repaired it is processed');
   await collect(pool);
   test.equal(
     storage.usedBytes,

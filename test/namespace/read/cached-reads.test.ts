@@ -93,7 +93,7 @@ t.test('files of a pack once the cache has them, and never by asking a disk', as
   t.equal(reads, 3);
 });
 
-t.test('a damaged row is for who reads to hear of', async (t) => {
+t.test('a damaged row is reported to the reader', async (t) => {
   const pool = await openPool(t);
   const ino = await writeFile(pool.namespace, ROOT, 'f', CONTENT);
   const { generation = 0 } = (await pool.namespace.metadataStore.inode(ino)) ?? {};

@@ -72,9 +72,9 @@ t.test('one reader: everything is read once, in whole blobs, before it is asked 
   if (reader === undefined) throw new Error('there is one');
   t.ok(await step(pool, reader));
   const blob = { offset: 0, bytes: 8 * MiB };
-  t.same(reads, [blob], 'who looks at the head of a file gets the first one');
+  t.same(reads, [blob], 'a reader of the head of a file gets the first one');
   while (reader.at < 5 * MiB) t.ok(await step(pool, reader));
-  t.same(reads, [blob, blob, blob], 'who goes on, two behind it');
+  t.same(reads, [blob, blob, blob], 'a reader that continues gets two more');
   let right = true;
   // Reads of an odd length lie across the units' borders.
   while (reader.at < FILE_BYTES) right = (await step(pool, reader, 700_000)) && right;
@@ -93,7 +93,7 @@ t.test('files of little more than a request are one read each', async (t) => {
 
 // As on a mount that is not root's, where the kernel reads 128 KiB ahead.
 for (const bytes of [128 * 1024, 64 * 1024])
-  t.test(`what was fetched ahead stays for who comes to it in steps of ${bytes} bytes`, async (t) => {
+  t.test(`what was fetched ahead stays for a reader that reaches it in steps of ${bytes} bytes`, async (t) => {
     const { pool, readers, reads } = await open(t, 1);
     let right = true;
     for (const reader of readers) while (reader.at < FILE_BYTES) right = (await step(pool, reader, bytes)) && right;
@@ -126,7 +126,7 @@ t.test('a reader that goes back for good is followed', async (t) => {
   await close(pool, readers);
 });
 
-t.test('two readers in turn do not make the disks read more', async (t) => {
+t.test('two alternating readers do not make the disks read more', async (t) => {
   const { pool, readers, reads } = await open(t, 2);
   let right = true;
   while (readers.some(({ at }) => at < FILE_BYTES)) for (const reader of readers) right = (await step(pool, reader)) && right;

@@ -145,7 +145,7 @@ void t.test('packing and appending save no data', async (test) => {
   test.same(await readSnapshot(namespace, 'one'), before);
 });
 
-void t.test('a snapshot taken during a long truncation leaves the older one whole', async (test) => {
+void t.test('a snapshot taken during a long truncation leaves the older one intact', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const ino = await writeFile(namespace, ROOT, 'file', Buffer.alloc(0));

@@ -14,7 +14,7 @@ const name = (): string => Array.from({ length: 1 + random.below(255) }, () => S
 
 t.test('what was added is never lacking', async (test) => {
   const known = new KnownNames();
-  test.notOk(known.lacks(1, 'a'), 'a directory of before: who knows');
+  test.notOk(known.lacks(1, 'a'), 'an older directory is unknown');
   known.add(1, 'a');
   test.notOk(known.lacks(1, 'b'));
   const directories = [2, 3, 4];

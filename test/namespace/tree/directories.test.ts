@@ -97,7 +97,7 @@ t.test('an inode that is gone, and that the kernel still knows', async (test) =>
   const times = { mtime: { seconds: 5, nanoseconds: 0 }, ctime: { seconds: 5, nanoseconds: 0 } };
   test.equal((await namespace.setattr(ino, times, root)).links, 0, 'the kernel sends the times of a file that was unlinked');
   await namespace.setattr(ino, { mode: 0o600, uid: 7 }, root);
-  test.match(await namespace.getattr(ino), { mode: 0o100600, uid: 7, links: 0 }, 'who looked it up before can still change it');
+  test.match(await namespace.getattr(ino), { mode: 0o100600, uid: 7, links: 0 }, 'a caller that looked it up before can still change it');
   test.equal(await codeOf(() => namespace.getxattr(ino, 'user.kept')), 'ESTALE', 'and looks again for what is not there any more');
   test.equal(await codeOf(() => namespace.listxattr(ino)), 'ESTALE');
   test.equal(await codeOf(() => namespace.open(ino, O_RDONLY, root)), 'ESTALE');
@@ -268,7 +268,7 @@ t.test('attributes: modes, owners, times', async (test) => {
   await namespace.setattr(ino, { mode: 0o4755 }, root);
   const handle = await namespace.open(ino, O_RDWR, someone);
   await namespace.write(ino, handle, 0, Buffer.from('y'), someone);
-  test.equal((await namespace.getattr(ino)).mode, 0o100755, 'nor has one who writes');
+  test.equal((await namespace.getattr(ino)).mode, 0o100755, 'nor has a writer');
   await namespace.flush(ino, handle);
   await namespace.release(ino, handle);
   test.equal((await namespace.getattr(ino)).mode, 0o100755);
@@ -290,7 +290,7 @@ t.test('a mode that is set after a write stays as it was set', async (test) => {
   const { ino } = attributes;
   await namespace.setattr(ino, { mode: 0o4755 }, someone);
   await namespace.write(ino, handle, 0, Buffer.from('x'), someone);
-  test.equal((await namespace.getattr(ino)).mode, 0o100755, 'who writes takes the privilege');
+  test.equal((await namespace.getattr(ino)).mode, 0o100755, 'a write removes the privilege');
   test.equal((await namespace.setattr(ino, { mode: 0o4755 }, someone)).mode, 0o104755);
   await namespace.flush(ino, handle);
   test.equal((await namespace.getattr(ino)).mode, 0o104755, 'and when it is committed');

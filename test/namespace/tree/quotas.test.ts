@@ -129,8 +129,8 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
   const handle = await namespace.open(file, O_RDWR, root);
   await namespace.write(file, handle, 90_000, pattern(8000, 2), root);
   test.equal(await codeOf(() => namespace.write(file, handle, 98_000, pattern(3000, 3), root)), 'EDQUOT', 'with what is not committed yet');
-  test.equal(await codeOf(() => namespace.flush(file, handle)), 'EDQUOT', 'told to who closes');
-  test.equal(await codeOf(() => namespace.fsync(file, handle)), 'EDQUOT', 'and to who saves');
+  test.equal(await codeOf(() => namespace.flush(file, handle)), 'EDQUOT', 'reported by close');
+  test.equal(await codeOf(() => namespace.fsync(file, handle)), 'EDQUOT', 'and by fsync');
   test.ok((await contentOf(namespace, file)).equals(pattern(90_000, 1)), 'the last committed version stands');
   await namespace.setattr(file, { size: 90_000 }, root);
   await namespace.flush(file, handle);
@@ -157,7 +157,7 @@ t.test('EDQUOT for bytes: at once where it is certain, else from flush; the file
   await namespace.write(file, again, 0, pattern(100_000, 7), root);
   await namespace.flush(file, again);
   await namespace.release(file, again);
-  test.ok((await contentOf(namespace, file)).equals(pattern(100_000, 7)), 'a full quota can be written anew');
+  test.ok((await contentOf(namespace, file)).equals(pattern(100_000, 7)), 'a full quota can be rewritten');
   await set(pool, dir, null, 10);
   await namespace.setattr(file, { mode: 0o600, mtime: 'now' }, root);
   await namespace.setattr(file, { size: 50_000 }, root);

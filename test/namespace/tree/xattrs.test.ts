@@ -28,7 +28,7 @@ for (const { kind, valueBytes, letters, most } of [
   { kind: 'many', valueBytes: 1, letters: 0, most: XATTRS_BYTES_MAX / XATTR_ROW_BYTES },
   { kind: 'long names', valueBytes: 1, letters: 240, most: XATTR_LIST_BYTES_MAX / (240 + 11) },
 ])
-  t.test(`${kind}: as many as may be, whoever counts them`, async (test) => {
+  t.test(`${kind}: as many as may be, whichever process counts them`, async (test) => {
     const pool = await openPool(test);
     const { namespace, index, log, storage } = pool;
     const ino = await writeFile(namespace, ROOT, 'f', Buffer.from('x'));
@@ -54,7 +54,7 @@ for (const { kind, valueBytes, letters, most } of [
     test.equal((await rowsByTable(index)).get('x'), undefined, 'all go with the file');
   });
 
-t.test('who has more than that, of an earlier version, keeps them', async (test) => {
+t.test('a file that got more than that from an earlier version keeps them', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const ino = await writeFile(namespace, ROOT, 'f', Buffer.from('x'));

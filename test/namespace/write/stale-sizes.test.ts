@@ -39,7 +39,7 @@ t.test('appended by the same handle: refused as a whole, no zeros', async (test)
   test.ok((await contentOf(namespace, ino)).equals(OLD));
 });
 
-t.test('who filled the pool is not told of a broken disk', async (test) => {
+t.test('a writer that filled the pool is not told of a broken disk', async (test) => {
   const { namespace, storage } = await openPool(test);
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -65,7 +65,7 @@ t.test('by another handle, a longer length, or a copied range: the same', async 
   test.ok((await contentOf(namespace, ino)).equals(OLD));
 });
 
-t.test('who writes on long after it was told, as a log is written, leaves a hole', async (test) => {
+t.test('a program that keeps writing long after the error, such as a logger, leaves a hole', async (test) => {
   let laterMs = 0;
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
   const { namespace, ino, handle } = await losing(test, O_RDWR, { clock });
@@ -76,7 +76,7 @@ t.test('who writes on long after it was told, as a log is written, leaves a hole
   test.equal(await append(handle), 'EIO', 'what was left in buffers');
   laterMs = 60_000;
   const resumed = await namespace.open(ino, O_RDWR, root);
-  test.equal(await append(resumed), 'EIO', 'somebody who goes by the length alone, and knows nothing');
+  test.equal(await append(resumed), 'EIO', 'a writer that goes by the length alone, and got no error');
   await namespace.release(ino, resumed);
   test.ok((await contentOf(namespace, ino)).equals(OLD));
   test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO', 'the other one has it open as well');
@@ -85,7 +85,7 @@ t.test('who writes on long after it was told, as a log is written, leaves a hole
   await namespace.release(ino, handle);
 });
 
-t.test('who only has a log open for writing does not hold it up, and hears of the loss', async (test) => {
+t.test('a program that only has a log open for writing does not block it, and gets the error', async (test) => {
   let laterMs = 0;
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
   const { namespace, storage } = await openPool(test, { clock });
@@ -101,7 +101,7 @@ t.test('who only has a log open for writing does not hold it up, and hears of th
   test.equal(await append(LOST_END, 'too early'), 'EIO');
   laterMs = 40_000;
   const late = await namespace.open(ino, O_RDWR, root);
-  test.equal(await append(LOST_END, 'one who knows nothing may have written this'), 'EIO');
+  test.equal(await append(LOST_END, 'a writer that got no error may have written this'), 'EIO');
   laterMs = 60_000;
   test.equal(await append(LOST_END, 'he may have written it before he could be told'), 'EIO');
   laterMs = 80_000;
@@ -209,7 +209,7 @@ t.test('a full pool: pages behind the one that was refused make no file with a h
   test.equal((await contentOf(namespace, ino)).length, 0);
 });
 
-t.test('lost while an older write is being committed: that one is whole, and the rest is missed', async (test) => {
+t.test('lost while an older write is being committed: that one is intact, and the rest is missed', async (test) => {
   const first = pattern(10_000, 2);
   for (const way of ['appended', 'cut', 'cut within what was appended']) {
     const pool = await openPool(test);
@@ -267,7 +267,7 @@ t.test('no majority for a moment, while a content is replaced: the old one stand
   test.equal(await write(0), 'none');
   test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'none');
   await namespace.release(ino, handle);
-  test.ok((await contentOf(namespace, ino)).equals(pattern(2000, 0)), 'written anew, it is another');
+  test.ok((await contentOf(namespace, ino)).equals(pattern(2000, 0)), 'once rewritten, it is another');
 });
 
 t.test('a length that is refused while it is committed: the kernel keeps the one that it had', async (test) => {

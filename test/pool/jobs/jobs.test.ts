@@ -89,7 +89,7 @@ t.test('a job runs to its end, and its result stays', async (test) => {
   test.match(next.jobs.status('count'), { state: 'done', doneItems: 3, result: { counted: 3 } }, 'also in the next process');
 });
 
-t.test('an error is the state failed with its message, and the next run begins anew', async (test) => {
+t.test('an error is the state failed with its message, and the next run starts over', async (test) => {
   const { jobs } = runner();
   const job = new Counting('count', 1);
   jobs.register(job);
@@ -159,7 +159,7 @@ t.test('one that moves data at a time, the more important first', async (test) =
   await jobs.start('heal');
   await jobs.start('check');
   await until(() => states().join() === 'waiting,running,running');
-  test.pass('scrub gave its turn to heal, check runs beside them');
+  test.pass('scrub yielded to heal, check runs beside them');
   await jobs.request('heal', 'pause');
   await until(() => states().join() === 'running,paused,running');
   test.pass('a paused job holds nobody up');

@@ -110,7 +110,7 @@ t.test('what scrub finds of this session is left to the search of the next one',
   test.equal(services.strandedPossible, true);
 });
 
-t.test('the collector: a disk that gives nothing back, and an index that cannot be read', async (test) => {
+t.test('the collector: a disk that frees nothing, and an index that cannot be read', async (test) => {
   const { rig, services, pass } = await running(test, false);
   await rig.write('f', 100 * KiB);
   await rig.index.durable();
@@ -127,7 +127,7 @@ t.test('the collector: a disk that gives nothing back, and an index that cannot 
   await pass(25_000);
   test.same(services.troubles(), []);
   for await (const found of rig.storage.scanRecords(5, undefined, { frames: false }))
-    if (found.kind === 'record') test.not(found.blob, blob, 'all of it is given back');
+    if (found.kind === 'record') test.not(found.blob, blob, 'all of it is freed');
   const scan = rig.index.scan.bind(rig.index);
   rig.index.scan = () => Promise.reject(new OperatingError('EIO', 'the index cannot be read'));
   await pass(2000);

@@ -132,7 +132,7 @@ t.test('a disk that was drained and unplugged is missed by nobody, and can be re
   t.ok(await reads(pool, 'file'));
 });
 
-t.test('a disk that was empty when it was last looked, and is out now, is missed', { skip: longOnly }, async (t) => {
+t.test('a disk that was empty when it was last looked, and is offline now, is missed', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 1);
   const { pool, members } = await rig.open();
   await mkdir(rig.disk(2));
@@ -232,7 +232,7 @@ t.test('a disk that was drained, taken back and filled is not called empty when 
   t.equal((await measureDisks(pool.index, systemClock, () => undefined)).contents.get(1), undefined);
 });
 
-t.test('a drained disk gets new data while others are out: it is not called empty, and stays while it is needed', async (t) => {
+t.test('a drained disk gets new data while others are offline: it is not called empty, and stays while it is needed', async (t) => {
   const rig = await Rig.create(t, 7);
   const { pool, members } = await rig.open();
   const away = async (...numbers: number[]): Promise<void> => {
@@ -350,7 +350,7 @@ t.test('what a process that died left is finished by the next one', async (t) =>
   t.equal(superblock.membership.members.length, 6, 'what was given up is left alone');
 });
 
-t.test('who votes next', async (t) => {
+t.test('which disk votes next', async (t) => {
   const member = (number: number, more: Partial<Member> = {}): Member => ({
     number,
     id: String(number).padStart(32, '0') as Member['id'],
@@ -393,7 +393,7 @@ t.test('who votes next', async (t) => {
     member(3, { zone: 'a', voter: false }),
     member(4, { zone: 'c', voter: false }),
   ];
-  t.same(nextVoterStep(pool(1, zones), all), { add: 4 }, 'zones take turns');
+  t.same(nextVoterStep(pool(1, zones), all), { add: 4 }, 'zones alternate');
 });
 
 t.test('a change that is refused for want of a majority leaves nothing that the next start would believe', async (t) => {

@@ -196,7 +196,7 @@ t.test(
       for (const { location } of blobs) await rebuilder.rebuild(location, [0, 1, 2, 3, 4, 5]);
     await pool.index.durable();
     const { index } = pool;
-    await until('the old places are given back', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
+    await until('the old places are freed', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
     await rig.close(pool);
 
     const away = rig.disks(3);

@@ -90,7 +90,7 @@ for (const during of byTier(['start'], ['start', 'recovery']))
     } satisfies StrandedOptions['storage'];
     await freeStranded({ ...search, storage: overtaken });
     await index.durable();
-    await until('the old places are given back', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
+    await until('the old places are freed', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
     const now = must(await namespace.metadataStore.locations.find(location.blob), 'it is there');
     t.same(await storage.inspect(now, 'frames'), [], 'all shards are good');
     // As many disks as the pool can lose.

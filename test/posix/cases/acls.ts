@@ -154,7 +154,7 @@ const ENFORCED: readonly (readonly [about: string, who: Who, entries: readonly A
   ],
 ];
 
-const enforced = family('ACLs: who may', (add) => {
+const enforced = family('ACLs: permissions', (add) => {
   for (const [about, who, entries, mayRead, mayWrite] of ENFORCED) {
     add(`${about}: ${mayRead ? 'reads' : 'does not read'}, ${mayWrite ? 'writes' : 'does not write'}`, async (s) => {
       await s.file('f');

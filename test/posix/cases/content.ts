@@ -299,7 +299,7 @@ const allocating = family('fallocate', (add) => {
         if ((mode & (PUNCH | ZERO)) !== 0) want.fill(0, Math.min(offset, size), Math.min(offset + bytes, size));
         sameBytes(s, await whole(s, 'f'), want, 'the content');
       });
-  add('a punched hole gives its space back', async (s) => {
+  add('a punched hole frees its space', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
     await s.expect(s.root.writePattern(fd, 1_048_576, 4), 1_048_576);
     await s.expect(s.root.fsync(fd), 0);

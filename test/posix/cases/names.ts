@@ -428,7 +428,7 @@ const listing = family('getdents', (add) => {
       }
       s.same(found.sort(), ['.', '..', ...names].sort(), 'the names');
     });
-  add('lseek to an entry’s offset goes on behind it; to 0 starts anew', async (s) => {
+  add('lseek to an entry’s offset goes on behind it; to 0 starts again', async (s) => {
     for (let i = 0; i < 50; i++) await s.expect(s.root.mknod(`e${i}`, c.S_IFREG | 0o644), 0);
     const fd = await s.value(s.root.open('.', c.O_RDONLY | c.O_DIRECTORY));
     const all = decodeEntries((await s.expect(s.root.getdents(fd), 'ok')).out[0] ?? Buffer.alloc(0));

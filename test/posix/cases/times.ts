@@ -335,7 +335,7 @@ const NOW: Moment = [0, c.UTIME_NOW];
 const OMIT: Moment = [0, c.UTIME_OMIT];
 const PAST: Moment = [5, 5];
 
-const rights = family('utimensat: who may', (add) => {
+const rights = family('utimensat: permissions', (add) => {
   for (const [about, times, writers, others] of [
     ['no times', undefined, 'ok', 'EACCES'],
     ['NOW and NOW', [NOW, NOW], 'ok', 'EACCES'],

@@ -119,7 +119,7 @@ t.test('a run is one piece of each file that it touches', async (test) => {
   test.same(whole.to, must(all[6], 'it').point);
 });
 
-t.test('a log that is damaged while it is led: its replica stands, the voter is out, and is repaired', async (test) => {
+t.test('a log that is damaged while it is led: its replica stands, the voter goes offline, and is repaired', async (test) => {
   const world = await World.fresh(3);
   const { log } = await world.open();
   for (const word of ['a', 'b', 'c']) await log.durable(put(log, word));

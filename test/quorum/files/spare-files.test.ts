@@ -111,7 +111,7 @@ for (const [kind, path] of failures)
     t.not(log.voters()[0]?.state, 'online', 'its voter does not count');
     world.clock.advance(VOTER_RETRY_MS);
     await quiet();
-    t.equal(log.voters()[0]?.state, 'online', 'until it has begun anew');
+    t.equal(log.voters()[0]?.state, 'online', 'until it has begun again');
     t.notOk(logs(world).includes('00001'), 'without the spare file');
     const { data } = world.working.state;
     await log.close();

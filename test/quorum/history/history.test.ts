@@ -24,7 +24,7 @@ function grow(history: History, count: number): void {
 
 const positions = (records: readonly LogRecord[] | undefined): number[] | undefined => records?.map(({ position }) => position);
 
-t.test('who follows in step is given the same array', (test) => {
+t.test('a follower that is in step gets the same array', (test) => {
   const history = filled(10);
   const first = history.readNow(1, 8, 4000);
   test.same(positions(first), [1, 2, 3, 4, 5, 6, 7, 8]);
@@ -33,7 +33,7 @@ t.test('who follows in step is given the same array', (test) => {
   test.same(
     positions(history.readNow(1, 11, 4000)),
     Array.from({ length: 11 }, (_, at) => at + 1),
-    'who may have more is given more',
+    'a caller with a higher limit gets more',
   );
   test.same(positions(history.readNow(1, 4, 4000)), [1, 2, 3, 4], 'not beyond what its reader may have');
   const full = history.readNow(1, 11, 400);

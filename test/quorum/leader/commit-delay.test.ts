@@ -52,7 +52,7 @@ void t.test('after eight, the next flush begins with the sixth', async (t) => {
   await log.close();
 });
 
-void t.test('who is left alone waits once, for the delay', async (t) => {
+void t.test('a single remaining caller waits once, for the delay', async (t) => {
   const { world, log } = await afterEight();
   const first = sync(log, 1);
   t.notOk(await isFlushed(log));

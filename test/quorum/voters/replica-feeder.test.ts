@@ -83,7 +83,7 @@ t.test('less than a batch waits for more, and for the interval at most', async (
   test.same(feedsOf(voters), [[20], [20], [20]]);
 });
 
-t.test('a batch is fed when it is whole, and nothing of the next one', async (test) => {
+t.test('a batch is fed when it is complete, and nothing of the next one', async (test) => {
   const { voters, clock, moves, durable } = world(3);
   durable(99);
   test.same(feedsOf(voters), [[], [], []]);
@@ -146,7 +146,7 @@ t.test('they are too far behind when a majority lacks several batches', async (t
   test.notOk(feeder.behind);
 });
 
-t.test('who is not there is not fed, and nobody after the end', async (test) => {
+t.test('an absent voter is not fed, and no voter is fed after the end', async (test) => {
   const { voters, clock, feeder, durable } = world(3);
   const [first] = voters;
   if (first) first.online = false;

@@ -112,7 +112,7 @@ void t.test('appends wait while a majority of the replicas lacks several batches
   t.equal(world.replicas.of(world.medium(1).id).data.length, appended);
 });
 
-void t.test('a start does without the replica of a voter that goes out while another one copies it', async (t) => {
+void t.test('a start does without the replica of a voter that goes offline while another one copies it', async (t) => {
   const world = await World.fresh(5);
   const { log } = await world.open();
   await log.durable(put(log, 'a'));

@@ -82,6 +82,6 @@ void t.test('a voter that does not get on is not waited for: logs are cut all th
   await quiet();
   world.clock.advance(VOTER_RETRY_MS);
   await quiet();
-  t.equal(states(log)[2], 'online', 'it begins anew');
+  t.equal(states(log)[2], 'online', 'it begins again');
   await log.close();
 });

@@ -44,7 +44,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     caught: [['I1 written once', /which is of epoch 1|is written, after/]],
   },
   'sync data before the log': { invariant: 'I2', profile: cutsOnceDurable('save', 0), caught: [['bytes', unreadable]] },
-  'declare a disk out': {
+  'declare a disk offline': {
     invariant: 'I2',
     profile: profiles.degradedWrites,
     caught: [['I2 data before pointer', /no disk was declared out/]],
@@ -222,7 +222,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     caught: [['I10 stranded space', /records are stranded/]],
   },
   // This profile has no crash, because the search at the next start would free the space.
-  'give back what is freed': { invariant: 'I10', profile: profiles.busy, caught: [['I10 stranded space', /records are stranded/]] },
+  'release what is freed': { invariant: 'I10', profile: profiles.busy, caught: [['I10 stranded space', /records are stranded/]] },
   'take a failed sync for final': {
     invariant: 'a failed sync is final',
     profile: profiles.failingSyncs,

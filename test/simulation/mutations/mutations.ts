@@ -211,7 +211,7 @@ export const mutations = {
   'write a place once': { storage: repairInPlace },
   'give each epoch segments of its own': { opener: openOldFiles, storageOptions: (options) => ({ ...options, epoch: 1 }) },
   'sync data before the log': { quorumOptions: (options) => ({ ...options, syncData: async () => true }) },
-  'declare a disk out': { storageOptions: (options) => ({ ...options, onDiskOut: async () => undefined }) },
+  'declare a disk offline': { storageOptions: (options) => ({ ...options, onDiskOut: async () => undefined }) },
   'record what is endangered': {
     storage: (storage) => over(storage, { store: async (data) => ({ ...(await storage.store(data)), missing: [] }) }),
   },
@@ -238,7 +238,7 @@ export const mutations = {
     random: (random) => over(random, { bytes: (count) => (count === LEADERSHIP_ID_BYTES ? new Uint8Array(count) : random.bytes(count)) }),
   },
   'search for what a crash stranded': { storage: (storage) => over(storage, { scan: noRecords }) },
-  'give back what is freed': { storage: (storage) => over(storage, { free: async () => undefined }) },
+  'release what is freed': { storage: (storage) => over(storage, { free: async () => undefined }) },
   'take a failed sync for final': { opener: syncTwice },
   'count after a heal': { namespace: countNothing },
   'heal before saying so': {

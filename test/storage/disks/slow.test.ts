@@ -192,7 +192,7 @@ void t.test('a write goes around a disk that hangs where there is another one', 
   await rig.stop();
 });
 
-void t.test('where every disk is needed, one that hangs is waited for so long, and then put out', async (t) => {
+void t.test('where every disk is needed, one that hangs is waited for until a timeout, and then taken offline', async (t) => {
   const rig = await simulatedRig({ disks: 6, k: 4, m: 2, seed: 6 });
   await rig.put(rig.content(60_000));
   await rig.syncAll();
@@ -201,7 +201,7 @@ void t.test('where every disk is needed, one that hangs is waited for so long, a
   t.ok(first.ms > 9_000 && first.ms < 13_000, `after ${first.ms} ms`);
   t.equal(shardOn(first.value, 2), -1);
   t.same(rig.diskSet.failures, ['2 ETIMEDOUT']);
-  t.ok(rig.declaredOut.includes(2), 'declared out before the blob was without its shard');
+  t.ok(rig.declaredOut.includes(2), 'declared offline before the blob was without its shard');
   for (let n = 0; n < 3; n++) t.equal((await timed(rig, rig.put(rig.content(60_000)))).ms, 0);
   t.equal((await timed(rig, rig.syncAll())).ms, 0);
   release(rig, 2);
@@ -235,7 +235,7 @@ void t.test('a sync that hangs is waited for so long; then what it was to make d
   }
 });
 
-void t.test('no disk is put out where new data would have no redundancy left', async (t) => {
+void t.test('no disk is taken offline where new data would have no redundancy left', async (t) => {
   const rig = await simulatedRig({ disks: 3, k: 2, m: 1, seed: 8 });
   stall(rig, 2);
   const storing = rig.put(rig.content(50_000));

@@ -42,14 +42,14 @@ void t.test('a flip anywhere in a record: right bytes, the right disk, one repor
     // The next flip is to a fresh record of the same blob.
     Object.assign(location, { shards: healed.location.shards });
   }
-  t.same(rig.diskSet.failures, [], 'a bad record takes no disk out');
+  t.same(rig.diskSet.failures, [], 'a bad record takes no disk offline');
   const reports = rig.damage.length;
   flip(rig, location, 1, 5000);
   for (let n = 0; n < 5; n++) await rig.get(location);
   t.equal(rig.damage.length, reports + 1, 'once for each shard');
 });
 
-void t.test('m damaged shards read right, m+1 give EIO and say on whom', async (t) => {
+void t.test('m damaged shards read right, m+1 give EIO and name the disks', async (t) => {
   for (let seed = 1; seed <= 12; seed++) {
     const rig = await simulatedRig({ ...shape, seed });
     const data = rig.content(1 + rig.random.below(100_000));
@@ -100,7 +100,7 @@ void t.test('lost and misdirected writes', async (t) => {
   }
 });
 
-void t.test('a stale record, whole in itself, in the place of another', async (t) => {
+void t.test('a stale record, intact in itself, in the place of another', async (t) => {
   const rig = await simulatedRig(shape);
   const one = await rig.put(rig.content(20_000));
   const data = rig.content(20_000);

@@ -43,7 +43,7 @@ async function withOldBlobs(count: number): Promise<{ rig: Simulated; locations:
 }
 
 for (const code of ['ENOSPC', 'EDQUOT'] as const)
-  void t.test(`a disk that stays in and says ${code} when it shall give space back: asked again, it does`, async (t) => {
+  void t.test(`a disk that stays online and fails with ${code} to free space frees it at the next attempt`, async (t) => {
     const rig = await simulatedRig(shape);
     const kept = await rig.put(rig.content(100 * KiB));
     await rig.syncAll();
@@ -57,7 +57,7 @@ for (const code of ['ENOSPC', 'EDQUOT'] as const)
     const freed = usedBytes(rig).map((bytes, index) => (full[index] ?? 0) - bytes);
     t.ok(
       freed.every((bytes, index) => (index === 2 ? bytes === 0 : bytes > 0)),
-      `the others gave it back: ${freed.join()}`,
+      `the others freed it: ${freed.join()}`,
     );
     t.equal(await codeOf(rig.storage.free(gone)), 'resolved');
     t.ok((usedBytes(rig)[2] ?? 0) < (full[2] ?? 0), 'now this one, too');
@@ -69,7 +69,7 @@ for (const code of ['ENOSPC', 'EDQUOT'] as const)
     await rig.diskSet.close();
   });
 
-void t.test('a disk that goes out with EIO: nothing to wait for, the record is found when it is searched', async (t) => {
+void t.test('a disk that goes offline with EIO: nothing to wait for, the record is found when it is searched', async (t) => {
   const rig = await simulatedRig(shape);
   const gone = await rig.put(rig.content(100 * KiB));
   const kept = await rig.put(rig.content(100 * KiB));
@@ -134,7 +134,7 @@ void t.test('a move that a failed free must not forget', async (t) => {
   ).disk;
   rig.backend.medium(target).failNext('punch', 'ENOSPC');
   t.equal(await codeOf(rig.storage.free(now)), 'ENOSPC');
-  t.same(rig.storage.current(old), now, 'whoever asks again still learns where it went');
+  t.same(rig.storage.current(old), now, 'a caller that asks again still learns where it went');
   await rig.storage.free(now);
   t.same(rig.storage.current(old), old);
   await rig.stop();
@@ -160,7 +160,7 @@ void t.test('the search: a disk that cannot be listed, opened or read ends with 
       others.every((name) => names.includes(name)),
       `${kind}: the other disks were seen`,
     );
-    t.same(usedBytes(rig), before, `${kind}: nothing was given back`);
+    t.same(usedBytes(rig), before, `${kind}: nothing was freed`);
     medium.clearFaults();
     const again = await search(rig);
     t.equal(again.code, 'resolved');
@@ -192,7 +192,7 @@ void t.test('the place of a record that did not land cannot be punched out: the 
   medium.failNext('write', 'ENOSPC', 1, 'segments/');
   t.equal(await codeOf(rig.storage.store(rig.content(100 * KiB))), 'ENOSPC');
   await settle();
-  t.equal(rig.storage.leavesRecords, false, 'all that was taken for it is given back');
+  t.equal(rig.storage.leavesRecords, false, 'all that was taken for it is freed');
   medium.failNext('write', 'ENOSPC', 1, 'segments/');
   medium.failNext('punch', 'ENOSPC', 1000);
   // It is not taken for full any more.
@@ -244,7 +244,7 @@ void t.test('a full disk that has no room for the header of a segment keeps no e
   await rig.stop();
 });
 
-void t.test('a segment whose tail cannot be given back, since its file is bad, does not put its disk out again and again', async (t) => {
+void t.test('a segment whose tail cannot be freed, since its file is bad, does not take its disk offline again and again', async (t) => {
   const rig = await simulatedRig({ ...shape, segmentBytesMax: 1024 * KiB });
   const { shards } = await rig.put(rig.content(100 * KiB));
   await rig.syncAll();
@@ -282,7 +282,7 @@ void t.test(
       await rig.storage.capacity(true);
       const location = await rig.put(rig.content(100 * KiB));
       await rig.syncAll();
-      t.same(await rig.storage.inspect(location, 'frames'), [], `after ${delay} turns`);
+      t.same(await rig.storage.inspect(location, 'frames'), [], `after ${delay} ticks`);
       await rig.stop();
     }
   },
@@ -309,7 +309,7 @@ void t.test('a sync looks at the segments that take records, not at all that wer
 });
 
 void t.test(
-  'disks that give back whole files alone: what is freed is found by nobody, and goes with its segment, also from the one that takes records',
+  'disks that can free only whole files: what is freed is found by nobody, and goes with its segment, also from the one that takes records',
   async (t) => {
     const rig = await simulatedRig({ ...shape, capacityBytes: 64 * MiB, segmentBytesMax: 64 * MiB });
     for (const disk of [1, 2, 3, 4, 5, 6]) rig.backend.medium(disk).wholeFiles = true;

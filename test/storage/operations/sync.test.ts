@@ -38,39 +38,42 @@ void t.test('unsynced records do not survive, synced ones do, names of their fil
 });
 
 for (const path of ['segments/', ''])
-  void t.test(`a sync that finds no space for ${path === '' ? 'names' : 'records'} while its segment grows puts no disk out`, async (t) => {
-    const rig = await simulatedRig({ ...shape, segmentBytesMax: 64 * MiB });
-    const disk = must(rig.diskSet.disk(1), 'disk');
-    const open = disk.open.bind(disk);
-    const syncs: Promise<boolean>[] = [];
-    let grown = 0;
-    disk.open = async (name, mode) => {
-      const file = await open(name, mode);
-      const preallocate = file.preallocate.bind(file);
-      file.preallocate = async (offset, bytes) => {
-        const done = await preallocate(offset, bytes);
-        if (++grown !== 2) return done;
-        if (path === '') disk.syncDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'no space for names'));
-        else rig.backend.medium(1).failNext('sync', 'ENOSPC', 1, path);
-        syncs.push(rig.storage.sync());
-        await settle();
-        Reflect.deleteProperty(disk, 'syncDirectory');
-        return done;
+  void t.test(
+    `a sync that finds no space for ${path === '' ? 'names' : 'records'} while its segment grows takes no disk offline`,
+    async (t) => {
+      const rig = await simulatedRig({ ...shape, segmentBytesMax: 64 * MiB });
+      const disk = must(rig.diskSet.disk(1), 'disk');
+      const open = disk.open.bind(disk);
+      const syncs: Promise<boolean>[] = [];
+      let grown = 0;
+      disk.open = async (name, mode) => {
+        const file = await open(name, mode);
+        const preallocate = file.preallocate.bind(file);
+        file.preallocate = async (offset, bytes) => {
+          const done = await preallocate(offset, bytes);
+          if (++grown !== 2) return done;
+          if (path === '') disk.syncDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'no space for names'));
+          else rig.backend.medium(1).failNext('sync', 'ENOSPC', 1, path);
+          syncs.push(rig.storage.sync());
+          await settle();
+          Reflect.deleteProperty(disk, 'syncDirectory');
+          return done;
+        };
+        return file;
       };
-      return file;
-    };
-    const contents = Array.from({ length: 3 }, () => rig.content(3 * MiB));
-    const locations: Location[] = [];
-    for (const content of contents) locations.push(await rig.put(content));
-    t.same(await Promise.all(syncs), [false], 'shards were moved: ask again');
-    await rig.syncAll();
-    t.same(rig.diskSet.failures, []);
-    for (const [at, location] of locations.entries())
-      t.ok((await rig.get(rig.storage.current(location))).equals(must(contents[at], 'content')));
-    await rig.stop();
-  });
+      const contents = Array.from({ length: 3 }, () => rig.content(3 * MiB));
+      const locations: Location[] = [];
+      for (const content of contents) locations.push(await rig.put(content));
+      t.same(await Promise.all(syncs), [false], 'shards were moved: ask again');
+      await rig.syncAll();
+      t.same(rig.diskSet.failures, []);
+      for (const [at, location] of locations.entries())
+        t.ok((await rig.get(rig.storage.current(location))).equals(must(contents[at], 'content')));
+      await rig.stop();
+    },
+  );
 
-void t.test('a failed sync: its records are written anew before the next one says yes', async (t) => {
+void t.test('a failed sync: its records are rewritten before the next one says yes', async (t) => {
   const rig = await simulatedRig({ ...shape, disks: 7 });
   const data = rig.content(90_000);
   const old = await rig.put(data);
@@ -81,7 +84,7 @@ void t.test('a failed sync: its records are written anew before the next one say
   const now = must(rig.locations.get(old.blob), 'known');
   t.not(now.shards[1]?.disk, failing);
   t.same(rig.moved[0]?.now.missing, [], 'the seventh disk took it');
-  t.same(rig.storage.current(old), now, 'who holds the old location is told');
+  t.same(rig.storage.current(old), now, 'a holder of the old location is told');
   t.equal(await rig.storage.sync(), true);
   await powerCut(rig, nothing);
   const others = now.shards.map(({ disk }) => disk).filter((disk) => disk !== now.shards[1]?.disk);
@@ -89,7 +92,7 @@ void t.test('a failed sync: its records are written anew before the next one say
   t.ok((await rig.get(now)).equals(data), 'the moved shard counts');
 });
 
-void t.test('a failed sync without another disk: the shard is missing, after the disk was declared out', async (t) => {
+void t.test('a failed sync without another disk: the shard is missing, after the disk was declared offline', async (t) => {
   const rig = await simulatedRig(shape);
   const data = rig.content(90_000);
   const old = await rig.put(data);
@@ -232,16 +235,13 @@ void t.test('syncs that overlap: each covers what was written before it was aske
   for (const blob of blobs) t.equal(await codeOf(rig.get(blob)), 'resolved');
 });
 
-void t.test(
-  'who asks during a round that moves shards is told to ask again: the index hears of that behind what they want durable',
-  async (t) => {
-    const rig = await simulatedRig({ ...shape, disks: 7 });
-    const { shards } = await rig.put(rig.content(90_000));
-    rig.backend.medium(must(shards[1], 'shard').disk).failNext('sync', 'EIO', 1, 'segments/');
-    t.same(await Promise.all([rig.storage.sync(), rig.storage.sync()]), [false, false]);
-    t.equal(await rig.storage.sync(), true);
-  },
-);
+void t.test('a caller during a round that moves shards must ask again, because the index records the move later', async (t) => {
+  const rig = await simulatedRig({ ...shape, disks: 7 });
+  const { shards } = await rig.put(rig.content(90_000));
+  rig.backend.medium(must(shards[1], 'shard').disk).failNext('sync', 'EIO', 1, 'segments/');
+  t.same(await Promise.all([rig.storage.sync(), rig.storage.sync()]), [false, false]);
+  t.equal(await rig.storage.sync(), true);
+});
 
 interface Model {
   readonly data: Map<BlobId, Uint8Array>;

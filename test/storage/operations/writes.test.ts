@@ -27,7 +27,7 @@ void t.test('a failing disk: another one takes the shard if there is one', async
   }
 });
 
-void t.test('a failing disk and no other: declared out before the blob is there', async (t) => {
+void t.test('a failing disk and no other: declared offline before the blob is there', async (t) => {
   const rig = await simulatedRig(shape);
   const failing = 3;
   rig.backend.medium(failing).failNext('write', 'EIO', 1, 'segments/');
@@ -46,7 +46,7 @@ void t.test('a failing disk and no other: declared out before the blob is there'
   t.equal(stored.location.shards.filter(({ disk }) => disk === failing).length, 0);
 });
 
-void t.test('a disk that cannot be declared out: no blob without its shard', async (t) => {
+void t.test('a disk that cannot be declared offline: no blob without its shard', async (t) => {
   const rig = await simulatedRig(shape);
   rig.onDiskOut = async () => {
     throw new OperatingError('EROFS', 'no majority');
@@ -57,11 +57,11 @@ void t.test('a disk that cannot be declared out: no blob without its shard', asy
   rig.onDiskOut = async (disk) => void rig.declaredOut.push(disk);
   t.same((await rig.storage.store(rig.content(30_000))).missing.length, 1);
   await rig.storage.store(rig.content(30_000));
-  t.same(rig.declaredOut, [4], 'asked once while it is out');
+  t.same(rig.declaredOut, [4], 'asked once while it is offline');
   await rig.diskSet.bringBack(4);
   rig.diskSet.takeOut(4);
   await rig.storage.store(rig.content(30_000));
-  t.same(rig.declaredOut, [4, 4], 'and again when it went out again');
+  t.same(rig.declaredOut, [4, 4], 'and again when it went offline again');
 });
 
 void t.test('a disk that refuses a shard and is well otherwise: the blob is refused', async (t) => {
@@ -83,7 +83,7 @@ void t.test('disks that can only be read take nothing', async (t) => {
   t.equal((await rig.storage.capacity()).refusal, undefined);
   const stored = await rig.storage.store(rig.content(30_000));
   t.equal(stored.missing.length, 2);
-  t.same(rig.declaredOut.sort(), [1, 2], 'I2: declared out before');
+  t.same(rig.declaredOut.sort(), [1, 2], 'I2: declared offline before');
   readOnly.add(3);
   t.equal(await codeOf(rig.storage.store(rig.content(30_000))), 'EROFS');
   t.equal((await rig.storage.capacity(true)).refusal?.code, 'EROFS');
@@ -122,7 +122,7 @@ void t.test('a full disk is passed over when others can take its shard, and refu
   }
 });
 
-void t.test('a disk that cannot say what is free is out, not full', async (t) => {
+void t.test('a disk that cannot say what is free is offline, not full', async (t) => {
   const rig = await simulatedRig(shape);
   rig.backend.medium(3).failNext('capacity', 'EIO');
   const { missing } = await rig.storage.store(rig.content(1000));
@@ -140,12 +140,12 @@ void t.test('a directory of segments that somebody removed', async (t) => {
   medium.wipe();
   for (let n = 0; n < 8; n++) t.same((await rig.storage.store(rig.content(200_000))).missing, [], 'goes on in a new one');
   t.ok(medium.paths().length > 0);
-  t.equal(await rig.storage.sync(), false, 'what still went into the old one is written anew');
+  t.equal(await rig.storage.sync(), false, 'what still went into the old one is rewritten');
   t.equal(await rig.storage.sync(), true);
   t.ok((await rig.get(location)).equals(data));
 });
 
-void t.test('zones: no more than m shards in one, also when disks are out', async (t) => {
+void t.test('zones: no more than m shards in one, also when disks are offline', async (t) => {
   const zones = ['a', 'a', 'a', 'b', 'b', 'b', 'c', 'c', 'c'];
   const rig = await simulatedRig({ ...shape, disks: 9, zones });
   const zoneCounts = (disks: readonly number[]): number[] =>
@@ -193,7 +193,7 @@ void t.test('a bounded number of stores at a time, first come first served', asy
   );
 });
 
-void t.test('space is not given back under a read in flight', async (t) => {
+void t.test('space is not freed under a read in flight', async (t) => {
   const rig = await simulatedRig(shape);
   const data = rig.content(60_000);
   const location = await rig.put(data);

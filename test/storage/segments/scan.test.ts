@@ -113,7 +113,7 @@ void t.test('every kind of damage is told: frames, headers, sectors, the header 
     );
   t.ok(within(header, 'EBADMSG'), 'a record without its header');
   t.ok(within(lost, 'EIO'), 'a header that cannot be read');
-  t.same(rig.diskSet.failures, [], 'sectors take no disk out');
+  t.same(rig.diskSet.failures, [], 'sectors take no disk offline');
   // The index knows what the stray bytes were.
   for (const [record, code] of [
     [header, 'EBADMSG'],

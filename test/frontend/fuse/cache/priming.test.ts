@@ -41,7 +41,7 @@ t.test('with the first OPEN since the kernel knows it', async (t) => {
   t.same(await open(), [store(ino, CONTENT)], 'after BATCH_FORGET');
 });
 
-t.test('not to who writes', async (t) => {
+t.test('not to a writer', async (t) => {
   for (const flags of [O_RDWR, O_RDONLY | O_TRUNC]) t.same(await (await begin()).open(flags), []);
 });
 

@@ -58,7 +58,7 @@ t.test('a name that is another one at each look', async (t) => {
   const found = await retries.found(1, async () => ({ ino: next++, mode: S_IFREG }) as unknown as Attributes);
   t.equal(found?.ino, 3);
   t.same(held, [3]);
-  t.same(forgotten, [1, 2], 'the kernel hears of the last one only');
+  t.same(forgotten, [1, 2], 'the kernel gets only the last one');
   for (let ino = 4; ino < 100; ino++) gone.add(ino);
   next = 4;
   const last = await retries.found(1, async () => ({ ino: next++, mode: S_IFREG }) as unknown as Attributes);
@@ -94,6 +94,6 @@ t.test('a hold that fails is told', async (t) => {
     retries.found(1, async () => ({ ino: 1, mode: S_IFREG }) as unknown as Attributes),
     { code: 'EIO' },
   );
-  t.same(forgotten, [1], 'the kernel does not hear of the lookup');
+  t.same(forgotten, [1], 'the kernel is not told of the lookup');
   await retries.end();
 });
