@@ -1,26 +1,26 @@
 /** Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only if it is enabled. */
+import { shareObject } from '../admin/access/operations.js';
+import type { LoginReport } from '../admin/api/host.js';
+import { type Call, isChange, ACCESS } from '../admin/api/operation.js';
+import type { OperationTable } from '../admin/api/table.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { isErrno, OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
-import type { Actor } from '../frontend/console/api/route.js';
-import type { ConsoleBackend, ConsoleServer } from '../frontend/console/api/server.js';
-import type { AuditLog } from '../monitoring/audit/audit-log.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
 import { ownUid, type Folders } from '../config/folders.js';
 import { readDefinition, storeConsoleSettings, type PoolDefinition } from '../config/pool-definition.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
-import type { Caller } from '../monitoring/audit/caller.js';
-import { consoleReport, type ConsoleReport, type LoginReport } from '../monitoring/api/console-protocol.js';
-import type { ControlRequest } from '../admin/control-protocol.js';
-import type { S3Report } from '../monitoring/api/server-report.js';
+import type { Actor } from '../frontend/console/api/route.js';
+import type { ConsoleBackend, ConsoleServer } from '../frontend/console/api/server.js';
+import { type S3Report, type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
+import type { AuditLog } from '../monitoring/audit/audit-log.js';
+import type { Caller } from '../monitoring/audit/caller.js';
+import { hostNamesOf, loginUrl, runningConsole } from '../node/console-addresses.js';
 import type { PartitionFront } from '../node/partition/front.js';
 import type { Pool } from '../pool/pool.js';
 import { ServerRunner } from '../process/server-runner.js';
-import { handleAccessRequest } from '../admin/access/operations.js';
-import { hostNamesOf, loginUrl, runningConsole } from '../node/console-addresses.js';
 import { Readiness } from './readiness.js';
-import { parseOperatorRequest } from '../admin/verbs.js';
 
 export interface ConsoleServiceOptions {
   readonly folders: Folders;
@@ -32,7 +32,8 @@ export interface ConsoleServiceOptions {
   readonly s3: { readonly report: S3Report | null };
   readonly status: () => Promise<StatusReport>;
   /** Runs and records a request, as if it had come over the control socket. */
-  readonly control: (request: ControlRequest, connection: AbortSignal, caller: Caller) => Promise<unknown>;
+  readonly control: (call: Call) => Promise<unknown>;
+  readonly table: OperationTable;
   readonly metrics: ConsoleBackend['metrics'];
   readonly front?: PartitionFront | undefined;
 }
@@ -75,8 +76,11 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
   }
 
   async #listen(settings: ConsoleSettings): Promise<ConsoleServer> {
-    const { definition, pool, encrypted, log, audit, front } = this.#options;
-    const { startConsole } = await import('../frontend/console/server.js');
+    const { definition, pool, encrypted, log, audit, front, table } = this.#options;
+    const [{ startConsole }, { ApiServer }] = await Promise.all([
+      import('../frontend/console/server.js'),
+      import('../admin/http/api-server.js'),
+    ]);
     return startConsole({
       ...settings,
       domains: hostNamesOf(settings),
@@ -89,21 +93,44 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
       random: systemRandom,
       log,
       audit,
-      backend: this.#backend(),
+      backend: this.#backend(
+        new ApiServer({ table, index: pool.index, clock: systemClock, control: (call, name) => this.#controlPool(call, name) }),
+      ),
     });
   }
 
-  #backend(): ConsoleBackend {
-    const { pool, s3, audit, metrics, front } = this.#options;
-    const control: ConsoleServiceOptions['control'] =
-      front === undefined ? this.#options.control : (...parts) => front.node.request(...parts);
+  /** Runs a request of the HTTP API. In a cluster the requests go to the node, as those of a command do. */
+  async #controlPool(call: Call, name: string | undefined): Promise<unknown> {
+    const { definition, front, control } = this.#options;
+    const partition = name === undefined || name === definition.name ? 0 : front?.partitionNamed(name, definition.name);
+    if (partition === undefined)
+      throw new OperatingError('ENOENT', `this server has no pool "${name}"`, { hint: `Its pool is "${definition.name}".` });
+    if (front === undefined) return control(call);
+    // The request would reach the node that leads partition 0, and not the one that the caller has addressed.
+    if (call.operation.on === 'service' && isChange(call))
+      throw new OperatingError('ENOTSUP', `"${call.operation.name}" concerns one node of the cluster`, {
+        hint: 'Run the command on that node.',
+      });
+    return (await front.node.clientOf(partition, call)).forward(call.request);
+  }
+
+  #backend(api: ConsoleBackend['api']): ConsoleBackend {
+    const { pool, s3, audit, metrics, front, table, control } = this.#options;
     const region = (): string => s3.report?.region ?? DEFAULT_REGION;
     return {
-      control: async (message, connection, actor) => control(parseOperatorRequest(message), connection, callerOf(actor)),
+      api,
+      control: async (message, connection, actor) => {
+        const call = { ...table.parse(message), connection, caller: callerOf(actor) };
+        if (!ACCESS[call.operation.access].console)
+          throw new OperatingError('EACCES', `the console cannot send the request "${call.request.verb}"`, {
+            hint: 'Use the ostraka command.',
+          });
+        return front === undefined ? control(call) : (await front.node.clientOf(0, call)).forward(call.request);
+      },
       share: (accessKey, wanted) => {
-        const request = { verb: 'share', ...wanted, accessKey } as const;
-        const local = (): Promise<unknown> => handleAccessRequest(pool, s3.report, request);
-        return (front?.control(request, local) ?? local()).catch(concealExistence);
+        const local = (): Promise<unknown> =>
+          shareObject({ store: pool.namespace.objects, server: s3.report, clock: systemClock }, { ...wanted, accessKey });
+        return (front?.control(table.parse({ verb: 'share', ...wanted, accessKey }), local) ?? local()).catch(concealExistence);
       },
       forward: front && ((request, keyId, target) => front.forward(request, keyId, target, region())),
       record: (actor, { operation, details, failure }) => audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),

@@ -11,40 +11,44 @@
  * the control socket, and closes when that command has ended and no other is connected.
  */
 import { rm } from 'node:fs/promises';
+import { ControlAudit } from '../admin/api/control-audit.js';
+import type { Service } from '../admin/api/host.js';
+import type { Call } from '../admin/api/operation.js';
+import { Tasks } from '../admin/api/paged-task.js';
+import type { OperationTable } from '../admin/api/table.js';
+import { openWhenFree } from '../admin/client/pool-status.js';
+import { checkNewDisk } from '../admin/disks/new-disk.js';
+import { operations } from '../admin/operations.js';
+import { ControlServer } from '../admin/socket/control-server.js';
+import { stayReachable } from '../admin/socket/reachable.js';
+import { scopeNames } from '../admin/tokens/scope.js';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
-import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
-import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
-import { AuditLog } from '../monitoring/audit/audit-log.js';
-import type { Caller } from '../monitoring/audit/caller.js';
-import type { ControlRequest } from '../admin/control-protocol.js';
-import { ControlServer } from '../admin/socket/control-server.js';
-import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
-import { handlePoolRequest } from '../admin/dispatch.js';
+import { ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../config/folders.js';
-import { reportFrontEnd } from '../monitoring/api/front-end-report.js';
-import { pathsOf } from '../pool/jobs/inode-paths.js';
-import { loopDelay, measureLoop } from '../process/loop-delay.js';
-import type { Pool } from '../pool/pool.js';
 import { followMembership } from '../config/pool-definition.js';
-import { reportPool, reportStop } from '../monitoring/status/pool-report.js';
-import { SERVE } from '../process/launch.js';
-import { openWhenFree } from '../admin/client/pool-status.js';
-import { stayReachable } from '../admin/socket/reachable.js';
-import { watchStalls } from '../pool/members/stalled-disks.js';
-import type { StatusReport } from '../monitoring/api/status-report.js';
-import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
-import { openPool, type PoolOptions } from '../pool/open-pool.js';
-import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
-import { isSnapshotRequest, SnapshotRequests } from '../admin/snapshots/operations.js';
-import { sampleTraffic } from '../admin/monitoring/operations.js';
 import { newPoolSettings } from '../config/settings.js';
+import type { Mount } from '../frontend/api/mount.js';
+import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
+import { reportFrontEnd } from '../monitoring/api/front-end-report.js';
 import { summariseUploads } from '../monitoring/api/server-report.js';
-import { isLifecycleRequest } from '../pool/lifecycle/lifecycle-report.js';
-import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
-import { isMonitoringRequest, Monitoring } from './monitoring.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
+import { AuditLog } from '../monitoring/audit/audit-log.js';
+import { reportPool, reportSnapshots, reportUnwritten } from '../monitoring/status/pool-report.js';
 import type { PartitionFront } from '../node/partition/front.js';
+import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
+import { pathsOf } from '../pool/jobs/inode-paths.js';
+import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
+import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
+import { watchStalls } from '../pool/members/stalled-disks.js';
+import { openPool, type PoolOptions } from '../pool/open-pool.js';
+import type { Pool } from '../pool/pool.js';
+import { SERVE } from '../process/launch.js';
+import { loopDelay, measureLoop } from '../process/loop-delay.js';
+import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
+import { Monitoring } from './monitoring.js';
+import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
 import { S3Service, type S3ServiceOptions } from './s3-service.js';
 
 export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOptions, 'sharedS3Settings'> {
@@ -59,6 +63,8 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
   readonly front?: PartitionFront | undefined;
   /** The environment of a partition. The default is that of a pool on this machine. */
   readonly environment?: PoolEnvironment;
+  /** The default is the table of all operations. */
+  readonly table?: OperationTable;
 }
 
 /** A mount that waits for the next daemon. */
@@ -82,7 +88,8 @@ export class Daemon {
   #s3: S3Service | undefined;
   #lifecycle: LifecycleService | undefined;
   #monitoring: Monitoring | undefined;
-  #snapshots: SnapshotRequests | undefined;
+  #scheduler: SnapshotScheduler | undefined;
+  readonly #tasks = new Tasks();
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
   #released = false;
@@ -142,7 +149,7 @@ export class Daemon {
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
-    const store = pool.namespace.objects;
+    const { objects: store, snapshots } = pool.namespace;
     store.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = (this.#audit = new AuditLog({
       folder: paths.audit,
@@ -152,44 +159,57 @@ export class Daemon {
       sizeBytes: () => pool.settings.auditBytes,
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
     }));
-    const { front } = this.#options;
+    const { front, table = operations } = this.#options;
     const shared = { folders, definition, encrypted: keys !== undefined, log, audit, front };
     const s3 = (this.#s3 = new S3Service({ ...shared, store, sharedS3Settings: this.#options.sharedS3Settings }));
-    const control = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> => {
-      const local = (): Promise<unknown> => this.#handle(request, connection, caller);
-      return audit.control.run(request, connection, caller, () => front?.control(request, local) ?? local());
-    };
-    this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status(), mount: () => this.#session.mount });
+    const recorder = new ControlAudit(audit.admin);
+    const control = (call: Call): Promise<unknown> => recorder.run(call, () => front?.control(call, () => local(call)) ?? local(call));
+    const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
+    const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
     const record = audit.recordLifecycle.bind(audit);
     const uploadExpiryDays = (): number => (pool.undecided ? 0 : pool.settings.uploadExpiryDays);
-    this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record, uploadExpiryDays });
-    const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log }));
+    const parts = { pool, store, clock: systemClock, log };
+    const lifecycle = (this.#lifecycle = new LifecycleService({ ...parts, activity: pool.namespace.activity, record, uploadExpiryDays }));
+    const scheduler = (this.#scheduler = new SnapshotScheduler({
+      ...parts,
+      index: pool.index,
+      store: snapshots,
+      keepsAll: pool.undecided,
+    }));
+    const services = { audit, lifecycle, scheduler, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
+    const fixed = { ...parts, ...services, scopes: scopeNames(table), checkNewDisk };
+    const service = this.#service(pool, s3, monitoring);
+    const local = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
+      if (this.#closing !== undefined && operation.whileStopping !== true)
+        throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
+      if (operation.on === 'service') return operation.run(service, request, origin);
+      return operation.run({ ...fixed, mount: mounted(), server: s3.report }, request, origin);
+    };
     const durable = (): Promise<void> => pool.index.durable();
-    await front?.attach({ store, durable, control: (request) => this.#handle(request, new AbortController().signal, undefined) });
-    if (definition.cluster !== undefined) await front?.serveMounts({ pool, status: () => this.status() }, definition.cluster.node.name);
+    await front?.attach({
+      store,
+      durable,
+      control: (request) => local({ ...table.parse(request), connection: AbortSignal.abort(), caller: undefined }),
+    });
+    if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
-    this.#control = await ControlServer.open(paths.socket, control);
+    this.#control = await ControlServer.open(paths.socket, table, control);
     if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     else {
-      const mount = await this.#session.mountAt(
-        mountpoint,
-        pool,
-        () => this.status(),
-        () => snapshots.isRestoring,
-      );
+      const mount = await this.#session.mountAt(mountpoint, pool, status, () => this.#tasks.runs('restore'));
       // After any unmount, ours or an external one, nothing is left to serve.
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
     }
-    await this.#monitoring.events.start(this.#lasting);
+    await monitoring.events.start(this.#lasting);
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
-    if (!readOnly) snapshots.scheduler.start();
+    if (!readOnly) scheduler.start();
     await this.#startObjectChanges();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
   }
@@ -243,9 +263,9 @@ export class Daemon {
       served: this.#served,
       s3: this.#s3,
       audit: this.#audit,
-      snapshots: await this.#snapshots?.status(),
+      snapshots: this.#scheduler && (await reportSnapshots(pool, this.#scheduler)),
       lifecycleFailure: this.#lifecycle?.failure,
-      scheduleFailure: this.#snapshots?.scheduler.failure,
+      scheduleFailure: this.#scheduler?.failure,
       stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#session.state?.overfull,
@@ -310,7 +330,7 @@ export class Daemon {
     this.#handingOver = true;
     try {
       // The work in progress ends first, because the commit path refuses its changes once the mount is suspended.
-      await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.interrupt()]);
+      await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#tasks.interrupt()]);
       await this.#session.probing;
       this.#suspended = true;
       // A transaction that has just passed that guard must commit before the mount sends its last notifications.
@@ -383,7 +403,13 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.stop()]);
+      await Promise.all([
+        this.#s3?.stop(),
+        this.#monitoring?.stopServing(),
+        this.#lifecycle?.stop(),
+        this.#scheduler?.stop(),
+        this.#tasks.interrupt(),
+      ]);
       await this.#options.front?.drain();
       await this.#monitoring?.events.stop();
       await this.#pool?.close();
@@ -418,40 +444,36 @@ export class Daemon {
     return this.#pool?.namespace.writers() ?? [];
   }
 
-  async #handle(request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> {
-    const pool = this.#pool;
-    const step = this.#closing !== undefined ? 'closing' : this.#stopping !== undefined ? 'unmounting' : 'serving';
-    if (request.verb === 'stop-progress') return reportStop(pool, step, this.#options);
-    if (pool === undefined || this.#closing !== undefined) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
-    if (isSnapshotRequest(request)) return must(this.#snapshots, 'the pool is open').handle(request, connection);
-    if (isMonitoringRequest(request)) return must(this.#monitoring, 'the pool is open').handle(request, caller);
-    if (isLifecycleRequest(request)) return must(this.#lifecycle, 'the pool is open').handle(request);
-    switch (request.verb) {
-      case 'status':
-        return this.status();
-      case 'traffic':
-        return sampleTraffic(pool, this.#session.mount);
-      case 's3':
-        await this.#s3?.configure(request.settings);
-        return this.#s3?.report;
-      case 'writers':
-        if (this.#served) return { mountpoint: null, paths: [] };
-        return { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) };
-      case 'release':
+  #service(pool: Pool, s3: S3Service, monitoring: Monitoring): Service {
+    const { mountpoint, mountOptions } = this.#options;
+    const served = this.#served;
+    return {
+      status: () => this.status(),
+      writers: async () =>
+        served
+          ? { mountpoint: null, paths: [] }
+          : { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) },
+      release: () => {
         this.release();
-        return { stays: (this.#control?.connections ?? 0) > 1 };
-      case 'restart':
-        await this.handOver(request.command);
-        return { pid: process.pid, served: this.#served };
-      case 'stop': {
-        if (!this.#served) this.#needMount();
+        return (this.#control?.connections ?? 0) > 1;
+      },
+      restart: (command) => this.handOver(command).then(() => served),
+      stop: async (lazy) => {
+        if (!served) this.#needMount();
         const stalled = watchStalls(pool.diskSet);
-        await this.stop(request.lazy);
-        return { pid: process.pid, stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served: this.#served };
-      }
-      default:
-        return handlePoolRequest(pool, this.#session.mount?.mountpoint, this.#s3?.report ?? null, request);
-    }
+        await this.stop(lazy);
+        return { stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served };
+      },
+      stopProgress: () => ({
+        step: this.#closing !== undefined ? 'closing' : this.#stopping !== undefined ? 'unmounting' : 'serving',
+        opened_for: mountpoint !== undefined ? 'mount' : served ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
+        ...reportUnwritten(pool),
+      }),
+      configureS3: (settings) => s3.configure(settings).then(() => s3.report),
+      configureConsole: (settings) => monitoring.configureConsole(settings),
+      login: (origin) => monitoring.login(origin),
+      clusterReport: () => refuse('EINVAL', 'the pool is not a cluster'),
+    };
   }
 
   /** Returns the current path of the mount. */

@@ -1,38 +1,38 @@
 /**
  * The entry point of the daemon's process. Its arguments are NAME MOUNTPOINT OPTIONS, or NAME "" OPTIONS VERB to open the pool without a
- * mount for the command VERB, such as "serve". `client/launch.ts` starts it, and learns over the IPC channel when the pool is usable.
+ * mount for the command VERB, such as "serve". `process/launch.ts` starts it, and learns over the IPC channel when the pool is usable.
  * As a service it also notifies systemd (`process/service-manager.ts`).
  *
  * The exit code is 0 after a clean stop (a signal, a stop request or an external unmount), 1 if the start failed or something could not be
  * made durable, and 70 after a bug. A bug ends the process at once, because recovery is safe and continuing would not be.
  */
-import { onBug } from '../base/bugs.js';
 import { systemClock } from '../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../base/async/descriptors.js';
+import { onBug } from '../base/bugs.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
-import { errorMessage } from '../admin/control-protocol.js';
-import { Daemon } from './daemon.js';
-import type { OfflineLead } from '../node/partition/lead-offline.js';
 import { nodeNotRunning } from '../config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../config/folders.js';
+import { parseMountOptions } from '../config/mount-options.js';
+import { readDefinition } from '../config/pool-definition.js';
+import { summaryOf, type StatusReport } from '../monitoring/api/status-report.js';
+import type { OfflineLead } from '../node/partition/lead-offline.js';
+import { concealedLog } from '../process/concealed-log.js';
+import { errorMessage } from '../process/error-message.js';
+import { inheritedKeys } from '../process/key-descriptor.js';
 import { daemonCommand, SERVE, type LaunchMessage } from '../process/launch.js';
 import { startWatchdog } from '../process/liveness.js';
 import { stderrLog } from '../process/logger.js';
 import { keepMemory } from '../process/memory-keeper.js';
 import { sendToParent } from '../process/parent-channel.js';
-import { parseMountOptions } from '../config/mount-options.js';
-import { readDefinition } from '../config/pool-definition.js';
-import { reopenWhenWritable } from './reopen.js';
 import { serviceManagerOf, type ServiceManager } from '../process/service-manager.js';
-import { summaryOf, type StatusReport } from '../monitoring/api/status-report.js';
-import { concealedLog } from '../process/concealed-log.js';
-import { inheritedKeys } from '../process/key-descriptor.js';
 import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from '../process/takeover.js';
+import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
+import { Daemon } from './daemon.js';
+import { reopenWhenWritable } from './reopen.js';
 
 const EXIT_CLEAN = 0;
 const EXIT_NOT_DURABLE = 1;

@@ -1,23 +1,19 @@
-/** The services through which an operator watches a running pool. `Daemon` starts and stops them, and passes their requests on. */
+/** The services through which an operator watches a running pool. `Daemon` starts and stops them. */
+import type { Origin, LoginReport } from '../admin/api/host.js';
 import { systemClock } from '../base/async/clock.js';
-import { OperatingError } from '../base/errors.js';
+import { refuse } from '../base/errors.js';
+import type { ConsoleSettings } from '../config/console-settings.js';
 import { EventService } from '../monitoring/alerts/event-service.js';
-import { ConsoleService, type ConsoleServiceOptions } from './console-service.js';
-import { ownCaller, type Caller } from '../monitoring/audit/caller.js';
-import type { ControlRequest } from '../admin/control-protocol.js';
+import type { ConsoleReport } from '../monitoring/api/server-report.js';
+import type { TrafficHistory } from '../monitoring/api/traffic-report.js';
+import { ownCaller } from '../monitoring/audit/caller.js';
 import type { PoolMetrics } from '../monitoring/metrics/pool-metrics.js';
 import type { MetricsSources } from '../monitoring/metrics/sources.js';
+import { ConsoleService, type ConsoleServiceOptions } from './console-service.js';
 import type { S3Service } from './s3-service.js';
 
-const VERBS = ['console', 'console-login', 'events', 'alert-test', 'traffic-history', 'audit-search', 'cluster-report', 'metrics'] as const;
-
-export type MonitoringRequest = Extract<ControlRequest, { verb: (typeof VERBS)[number] }>;
 export type MonitoringOptions = Omit<ConsoleServiceOptions, 'metrics'> &
   Pick<MetricsSources, 'mount'> & { readonly s3: Pick<S3Service, 'counters'> };
-
-export function isMonitoringRequest(request: ControlRequest): request is MonitoringRequest {
-  return (VERBS as readonly string[]).includes(request.verb);
-}
 
 export class Monitoring {
   readonly web: ConsoleService;
@@ -52,28 +48,24 @@ export class Monitoring {
     await this.#stopMetrics();
   }
 
-  async handle(request: MonitoringRequest, caller: Caller | undefined): Promise<unknown> {
-    switch (request.verb) {
-      case 'events':
-      case 'alert-test':
-        return this.events.handle(request);
-      case 'console':
-        await this.web.configure(request.settings);
-        await (this.web.server === undefined ? this.#stopMetrics() : this.#startMetrics());
-        return this.web.report;
-      case 'console-login':
-        await this.#starting;
-        return this.web.login(caller ?? ownCaller());
-      case 'traffic-history':
-        if (this.#metrics === undefined) throw new OperatingError('ENOTCONN', 'the traffic is sampled only while the console runs');
-        return (await this.#metrics).history(request.after);
-      case 'metrics':
-        return (await (await this.#startMetrics()).render()).text;
-      case 'cluster-report':
-        throw new OperatingError('EINVAL', 'the pool is not a cluster');
-      case 'audit-search':
-        return this.#options.audit.search(request);
-    }
+  async configureConsole(settings: ConsoleSettings | undefined): Promise<ConsoleReport | null> {
+    await this.web.configure(settings);
+    await (this.web.server === undefined ? this.#stopMetrics() : this.#startMetrics());
+    return this.web.report;
+  }
+
+  async login({ caller }: Origin): Promise<LoginReport> {
+    await this.#starting;
+    return this.web.login(caller ?? ownCaller());
+  }
+
+  async history(after: number | undefined): Promise<TrafficHistory> {
+    return (await (this.#metrics ?? refuse('ENOTCONN', 'the traffic is sampled only while the console runs'))).history(after);
+  }
+
+  /** Returns the text of /metrics. */
+  async text(): Promise<string> {
+    return (await (await this.#startMetrics()).render()).text;
   }
 
   #startMetrics(): Promise<PoolMetrics> {

@@ -15,19 +15,17 @@ import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
+import { partitionName } from '../cluster/api/partition-name.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import { fencedLeadership } from '../cluster/etcd/fenced-leadership.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { Peers } from '../cluster/peers/peers.js';
 import { resign } from '../cluster/registry/node-session.js';
 import { watchCluster } from '../cluster/registry/watch-cluster.js';
-import { SERVE } from '../process/launch.js';
 import { partitionFolders, serviceSocket } from '../config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../config/folders.js';
 import { parseMountOptions } from '../config/mount-options.js';
 import { readDefinition } from '../config/pool-definition.js';
-import { errorMessage } from '../admin/control-protocol.js';
-import { Daemon } from './daemon.js';
 import { partitionEnvironment } from '../node/partition/environment.js';
 import { PartitionFront } from '../node/partition/front.js';
 import { takeLocalLock } from '../node/partition/local-lock.js';
@@ -35,10 +33,13 @@ import { assignmentSchema, EXIT_REOPEN, HEARTBEAT_MS, type Assignment, type Part
 import { partitionKeys } from '../node/partition/partition-keys.js';
 import { withSharedSettings } from '../node/partition/shared-settings.js';
 import { concealedLog } from '../process/concealed-log.js';
+import { errorMessage } from '../process/error-message.js';
 import { inheritedKeys } from '../process/key-descriptor.js';
+import { SERVE } from '../process/launch.js';
 import { stderrLog } from '../process/logger.js';
 import { keepMemory } from '../process/memory-keeper.js';
 import { sendToParent } from '../process/parent-channel.js';
+import { Daemon } from './daemon.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
@@ -111,7 +112,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     masterKey: clusterKeys?.exportMaster(),
     socketOf,
     refusal: () => whenFull.refusal,
-    nodeSocket: poolPaths(ownFolders(), name).socket,
+    nodeSocket: (each) => poolPaths(ownFolders(), partitionName(name, each)).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
     log,
   });

@@ -5,14 +5,14 @@
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { repeatEvery } from '../base/async/repeater.js';
 import type { Log } from '../base/log.js';
-import type { RequestAudit } from '../frontend/s3/api/audit.js';
-import type { S3Server } from '../frontend/s3/api/server.js';
-import type { ObjectStore } from '../namespace/api/object-store.js';
 import type { Folders } from '../config/folders.js';
 import { readDefinition, storeS3Settings, type PoolDefinition } from '../config/pool-definition.js';
 import type { S3Settings } from '../config/s3-settings.js';
+import type { RequestAudit } from '../frontend/s3/api/audit.js';
+import type { S3Server } from '../frontend/s3/api/server.js';
 import { s3Report, type S3Report } from '../monitoring/api/server-report.js';
 import { S3Meters, type S3Counters } from '../monitoring/metrics/s3-meters.js';
+import type { ObjectStore } from '../namespace/api/object-store.js';
 import type { PartitionFront } from '../node/partition/front.js';
 import { ServerRunner } from '../process/server-runner.js';
 

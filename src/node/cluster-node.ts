@@ -3,6 +3,15 @@
  * answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the design.
  */
 import { rm } from 'node:fs/promises';
+import { ControlAudit } from '../admin/api/control-audit.js';
+import type { Origin, Service, StopProgress } from '../admin/api/host.js';
+import { type Call, isChange } from '../admin/api/operation.js';
+import { nodeMountpoint } from '../admin/client/node-mount-client.js';
+import { operations } from '../admin/operations.js';
+import { ControlClient } from '../admin/socket/control-client.js';
+import { ControlRelay } from '../admin/socket/control-relay.js';
+import { ControlServer } from '../admin/socket/control-server.js';
+import { stayReachable } from '../admin/socket/reachable.js';
 import { must } from '../base/assert.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { repeatEvery } from '../base/async/repeater.js';
@@ -20,33 +29,26 @@ import { Peers } from '../cluster/peers/peers.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import { readClusterReport } from '../cluster/registry/report.js';
 import { watchCluster, type WatchedCluster } from '../cluster/registry/watch-cluster.js';
-import { AdminLog } from '../monitoring/audit/admin-log.js';
-import { ControlAudit } from '../admin/api/control-audit.js';
-import { nodeMountpoint } from '../admin/client/node-mount-client.js';
-import { stayReachable } from '../admin/socket/reachable.js';
 import { partitionFolders, serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from '../config/folders.js';
 import { readDefinition, type PoolDefinition } from '../config/pool-definition.js';
-import { ownCaller } from '../monitoring/audit/caller.js';
-import type { ControlRequest, StopProgress } from '../admin/control-protocol.js';
-import { ControlServer } from '../admin/socket/control-server.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
-import { partitionOfRequest } from './partition/control-routing.js';
-import { followPartition, type PartitionOnNode } from './partition/follow.js';
-import { takeLocalLock } from './partition/local-lock.js';
-import { partitionKeys } from './partition/partition-keys.js';
-import { saveReplica } from './partition/save-replica.js';
+import { AdminLog } from '../monitoring/audit/admin-log.js';
 import { closeAll, type Closing } from '../pool/pool.js';
-import { ControlRelay, type Origin } from './control-relay.js';
 import { updateDefinition } from './definitions.js';
 import { reportHalted } from './halted-report.js';
 import { NodeConsole } from './node-console.js';
 import { PartitionRole } from './partition-role.js';
+import { followPartition, type PartitionOnNode } from './partition/follow.js';
+import { partitionOf } from './partition/front.js';
+import { takeLocalLock } from './partition/local-lock.js';
+import { partitionKeys } from './partition/partition-keys.js';
+import { saveReplica } from './partition/save-replica.js';
 import { Presence } from './presence.js';
 import { Replica } from './replica.js';
 import { RouterService } from './router-service.js';
 import { Standby } from './standby.js';
-import { changeStores, isStoreRequest } from './store-requests.js';
+import { changeStores, type AskLeader } from './store-requests.js';
 
 const ETCD_RETRY_MS = 1000;
 /** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
@@ -175,7 +177,10 @@ export class ClusterNode {
     const web = new NodeConsole({ ...this.#options, self, view, peers, buckets, routes });
     this.#closers.push(() => web.stop());
     await web.start();
-    this.#parts = { web, kv, view, buckets, relay: new ControlRelay(peers), router };
+    const relay = new ControlRelay(async (partition, connection) =>
+      ControlClient.over(await peers.connect(partition, 'control', connection)),
+    );
+    this.#parts = { web, kv, view, buckets, relay, router };
     for (const partition of partitionsOf(view)) await this.#openControl(kv, partition);
     this.#takeRoles(kv, view, await packageVersion());
     this.#closers.push(
@@ -259,9 +264,7 @@ export class ClusterNode {
     const definition = await updateDefinition(folders, kv, cluster, partition);
     const paths = poolPaths(folders, definition.name);
     await writePid(folders, definition.name);
-    const control = await ControlServer.open(paths.socket, (request, connection, caller) =>
-      this.#handle(partition, request, { connection, caller }),
-    );
+    const control = await ControlServer.open(paths.socket, operations, (call) => this.#handle(partition, call));
     this.#controls.push(control);
     await linkSocket(folders, definition).catch(ignoreFailure);
     const stopChecks = stayReachable(control, folders, definition.name, log);
@@ -284,55 +287,66 @@ export class ClusterNode {
   }
 
   /** @param asked the partition on whose socket the request arrived */
-  async #handle(asked: number, request: ControlRequest, origin: Origin): Promise<unknown> {
-    const { view, buckets, relay, router, web } = must(this.#parts, 'the node is running');
-    const send = (partition: number, sent: ControlRequest): Promise<unknown> => relay.send(partition, sent, origin);
-    if (request.verb === 'stop-progress') return this.#stopProgress();
-    if (this.#stopping) throw new OperatingError('ECONNRESET', 'the node is shutting down');
-    if (isStoreRequest(request) && asked === 0)
-      return changeStores(request, view.partitions, send).finally(() => this.#updateDefinitions());
-    switch (request.verb) {
-      case 'status':
-        return {
-          ...(await this.#withMount(asked, await this.#statusOf(asked, view, () => send(asked, request)))),
-          daemon_pid: process.pid,
-          s3: router.report,
-          console: web.report,
-          cluster: this.#placeOf(asked, view),
-        };
-      case 's3':
-        await this.#audited(request, origin, () => router.change(request.settings));
-        return router.report;
-      case 'writers':
-        return { mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] };
-      case 'console':
-        await this.#audited(request, origin, () => web.configure(request.settings));
-        return web.report;
-      case 'console-login':
-        return web.login(() => send(0, request));
-      case 'cluster-report':
-        return readClusterReport(must(this.#parts, 'the node is running').kv);
-      case 'release':
-        return { stays: true };
-      case 'restart':
-        this.nextCommand = request.command;
-        await this.#audited(request, origin, () => this.stop());
-        return { pid: process.pid, served: true };
-      case 'stop':
-        await this.#audited(request, origin, () => this.stop());
-        return { pid: process.pid, stalled_disks: [], durable: true, served: true };
-      default:
-        return send((await partitionOfRequest(request, buckets)) ?? asked, request);
+  async #handle(asked: number, call: Call): Promise<unknown> {
+    const { view, buckets } = must(this.#parts, 'the node is running');
+    const { operation, request } = call;
+    if (this.#stopping && operation.whileStopping !== true) throw new OperatingError('ECONNRESET', 'the node is shutting down');
+    if (operation.on === 'service') {
+      const run = (): unknown => operation.run(this.#service(asked), request, call);
+      return !isChange(call) || operation.audit?.byLeader === true ? run() : this.#audited(call, run);
+    }
+    const ask: AskLeader = (partition, work) => this.#askLeader(partition, call, work);
+    if (operation.route === 'stores' && asked === 0)
+      return changeStores(request, view.partitions, ask).finally(() => this.#updateDefinitions());
+    return ask((await partitionOf(call, buckets)) ?? asked, (leader) => leader.forward(request));
+  }
+
+  /** @throws OperatingError the leader's error; ENOTCONN if there is no leader; ECONNRESET if the leader changed during the request */
+  async #askLeader<T>(partition: number, origin: Origin, work: (leader: ControlClient) => Promise<T>): Promise<T> {
+    const leader = await must(this.#parts, 'the node is running').relay.clientOf(partition, origin);
+    try {
+      return await work(leader);
+    } catch (error) {
+      if (!isErrno(error, 'ECONNRESET')) throw error;
+      leader.close();
+      throw new OperatingError('ECONNRESET', `the leader of partition ${partition} changed before it answered`, {
+        hint: 'The command may have taken effect. Check that, and run it again if necessary.',
+        cause: error,
+      });
     }
   }
 
+  #service(asked: number): Service {
+    const { kv, view, router, web } = must(this.#parts, 'the node is running');
+    return {
+      status: async (origin) => ({
+        ...(await this.#withMount(asked, await this.#statusOf(asked, view, origin))),
+        daemon_pid: process.pid,
+        s3: router.report,
+        console: web.report,
+        cluster: this.#placeOf(asked, view),
+      }),
+      writers: async () => ({ mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] }),
+      release: () => true,
+      restart: (command) => {
+        this.nextCommand = command;
+        return this.stop().then(() => true);
+      },
+      stop: () => this.stop().then(() => ({ stalled_disks: [], durable: true, served: true })),
+      stopProgress: () => this.#stopProgress(),
+      configureS3: (settings) => router.change(settings).then(() => router.report),
+      configureConsole: (settings) => web.configure(settings).then(() => web.report),
+      login: (origin) => web.login(() => this.#askLeader(0, origin, (leader) => leader.request({ verb: 'console-login' }))),
+      clusterReport: () => readClusterReport(kv),
+    };
+  }
+
   /** Records a request that the node carries out itself. The leaders record the others. */
-  #audited(request: ControlRequest, { connection, caller }: Origin, action: () => Promise<unknown>): Promise<unknown> {
+  #audited(call: Call, action: () => unknown): Promise<unknown> {
     const { folders, cluster, keys, log } = this.#options;
     const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
     const cipher = cipherFor('audit', { keys, random: systemRandom });
-    const admin = new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher);
-    return new ControlAudit(admin, ownCaller()).run(request, connection, caller, action);
+    return new ControlAudit(new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher)).run(call, action);
   }
 
   #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
@@ -341,9 +355,9 @@ export class ClusterNode {
   }
 
   /** A halted cluster has no leader to ask. */
-  async #statusOf(partition: number, view: WatchedCluster, ask: () => Promise<unknown>): Promise<StatusReport> {
+  async #statusOf(partition: number, view: WatchedCluster, origin: Origin): Promise<StatusReport> {
     try {
-      return (await ask()) as StatusReport;
+      return await this.#askLeader(partition, origin, (leader) => leader.request({ verb: 'status' }));
     } catch (error) {
       const { folders } = this.#options;
       const { rollback } = view.registry;

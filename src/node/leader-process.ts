@@ -6,10 +6,10 @@ import { systemClock } from '../base/async/clock.js';
 import { repeatEvery } from '../base/async/repeater.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, type OperatingError } from '../base/errors.js';
-import { daemonCommand, daemonEnvironment } from '../process/launch.js';
-import { errorFrom } from '../admin/control-protocol.js';
-import { EXIT_REOPEN, HEARTBEAT_MS, partitionMessageSchema, type Assignment } from './partition/messages.js';
+import { errorFrom } from '../process/error-message.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from '../process/key-descriptor.js';
+import { daemonCommand, daemonEnvironment } from '../process/launch.js';
+import { EXIT_REOPEN, HEARTBEAT_MS, partitionMessageSchema, type Assignment } from './partition/messages.js';
 
 /** Loading its code blocks a new process, for many seconds on a busy machine. */
 const START_SILENCE_MS = 60_000;

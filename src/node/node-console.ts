@@ -2,6 +2,7 @@
  * Runs a node's listener for the console. It answers /healthz and /metrics for this node, and forwards all else to the leader of partition
  * 0, which has the accounts and the sessions. The listener's code is loaded only if the console is enabled.
  */
+import type { LoginReport } from '../admin/api/host.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import type { Log } from '../base/log.js';
 import { NO_LEADER_MS } from '../cluster/peers/limits.js';
@@ -9,13 +10,13 @@ import type { Peers } from '../cluster/peers/peers.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
-import type { S3Server } from '../frontend/s3/api/server.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
 import type { Folders } from '../config/folders.js';
 import { readDefinition, storeConsoleSettings, type PoolDefinition } from '../config/pool-definition.js';
-import { hostNamesOf, loginUrl, runningConsole } from './console-addresses.js';
-import { consoleReport, type ConsoleReport, type LoginReport } from '../monitoring/api/console-protocol.js';
+import type { S3Server } from '../frontend/s3/api/server.js';
+import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
 import { ServerRunner } from '../process/server-runner.js';
+import { hostNamesOf, loginUrl, runningConsole } from './console-addresses.js';
 
 export interface NodeConsoleOptions extends Pick<RouterOptions, 'buckets'> {
   readonly folders: Folders;
@@ -53,9 +54,9 @@ export class NodeConsole extends ServerRunner<ConsoleSettings, S3Server> {
   }
 
   /** Returns a link that leads to this node. @param create asks the leader for one @throws OperatingError ENOTCONN */
-  async login(create: () => Promise<unknown>): Promise<LoginReport> {
+  async login(create: () => Promise<LoginReport>): Promise<LoginReport> {
     const { settings, server } = runningConsole(this, this.#options.definition.name);
-    const link = (await create()) as LoginReport;
+    const link = await create();
     return { ...link, url: loginUrl(settings, server.url, link.url.replace(/^.*#login=/, '')) };
   }
 

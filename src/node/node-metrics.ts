@@ -1,9 +1,9 @@
 /** Renders the metrics of a node: its view of the cluster, and the metrics of the partitions that it leads. */
+import { ControlClient } from '../admin/socket/control-client.js';
 import { orElse } from '../base/errors.js';
 import type { Peers } from '../cluster/peers/peers.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
-import { ControlClient } from '../admin/socket/control-client.js';
 import { STATUS_WAIT_MS } from '../monitoring/metrics/limits.js';
 import { Scrape, type Series } from '../monitoring/metrics/scrape.js';
 
@@ -66,7 +66,7 @@ export class NodeMetrics {
     const client = ControlClient.over(await peers.attempt(partition, 'control'));
     const cancel = peers.clock.after(2 * STATUS_WAIT_MS, () => client.close());
     try {
-      return (await client.request({ verb: 'metrics' })) as string;
+      return await client.request({ verb: 'metrics' });
     } finally {
       cancel();
       client.close();

@@ -2,7 +2,13 @@
  * The mount of a partition on a node. It has a process of its own, which forwards every request to the leader (../../cluster/files/). It
  * therefore stays in place when the leader changes or the node restarts, and it needs no key.
  */
+import * as v from 'valibot';
+import { declaring, type OperationOn } from '../admin/api/operation.js';
+import { OperationTable } from '../admin/api/table.js';
+import { mountSocket } from '../admin/client/node-mount-client.js';
+import { ControlServer } from '../admin/socket/control-server.js';
 import { systemClock } from '../base/async/clock.js';
+import { text, flag, count } from '../base/data/schemas.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
@@ -11,17 +17,14 @@ import { FILES_SERVICE } from '../cluster/files/protocol.js';
 import { RemoteNamespace } from '../cluster/files/remote-namespace.js';
 import { Peers } from '../cluster/peers/peers.js';
 import { watchCluster, type WatchedCluster } from '../cluster/registry/watch-cluster.js';
-import { mountFuse, type FuseMount } from '../frontend/fuse/mount.js';
-import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
-import { mountSocket } from '../admin/client/node-mount-client.js';
 import { partitionFolders, serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
 import { ensureFolder, type Folders } from '../config/folders.js';
 import type { MountOptions } from '../config/mount-options.js';
-import type { ControlRequest } from '../admin/control-protocol.js';
-import { ControlServer } from '../admin/socket/control-server.js';
+import { mountFuse, type FuseMount } from '../frontend/fuse/mount.js';
+import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
+import { closeAll, type Closing } from '../pool/pool.js';
 import { LAZY_LIMIT_MS } from '../process/limits.js';
 import { takeLocalLock } from './partition/local-lock.js';
-import { closeAll, type Closing } from '../pool/pool.js';
 
 /** The wait between attempts to reach etcd and a leader, when no command waits for the mount. */
 const RETRY_MS = 1000;
@@ -36,6 +39,34 @@ export interface NodeMountOptions {
   readonly attended: boolean;
   readonly log: Log;
 }
+
+const mountOperation = declaring<NodeMount, object>({});
+const place = { access: 'token', changes: false, request: {}, answer: v.object({ mountpoint: v.nullable(text) }) } as const;
+
+/** The process answers three of a daemon's operations, with the fields that concern a mount. Only its socket serves them. */
+const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
+  mountOperation({
+    name: 'status',
+    summary: 'Say where the mount is',
+    ...place,
+    run: async (mount) => ({ mountpoint: await mount.place() }),
+  }),
+  mountOperation({
+    name: 'writers',
+    summary: 'Write dirty pages back',
+    ...place,
+    run: (mount) => mount.writeBack().then(() => ({ mountpoint: null })),
+  }),
+  mountOperation({
+    name: 'stop',
+    summary: 'Unmount',
+    access: 'named',
+    changes: true,
+    request: { lazy: flag },
+    answer: v.object({ pid: count }),
+    run: (mount, { lazy }) => mount.stop(lazy).then(() => ({ pid: process.pid })),
+  }),
+]);
 
 export class NodeMount {
   /** Why the mount refused changes when it was made, unless the operator asked for that. */
@@ -92,7 +123,9 @@ export class NodeMount {
     await cleanStaleMount(mountpoint).catch(orElse(0));
     const describe = namespace.describe.bind(namespace);
     await ensureFolder(folders.run, true);
-    const control = await ControlServer.open(mountSocket(folders, pool), (request) => this.#handle(request));
+    const control = await ControlServer.open(mountSocket(folders, pool), MOUNT_OPERATIONS, (call) =>
+      call.operation.run(this, call.request, call),
+    );
     this.#closers.push(() => control.close());
     const flags = { readOnly, noExec, noAtime, setId, devices, ...(allowOther !== undefined && { allowOther }) };
     // Every request waits for the network, so polling for the next one would only take time from the leader.
@@ -128,23 +161,12 @@ export class NodeMount {
       }
   }
 
-  async #handle(request: ControlRequest): Promise<unknown> {
-    switch (request.verb) {
-      case 'status':
-        return { mountpoint: (await this.#open?.mount.place()) ?? null };
-      case 'writers':
-        await this.#writeBack();
-        return { mountpoint: null };
-      case 'stop':
-        await this.stop(request.lazy);
-        return { pid: process.pid };
-      default:
-        throw new OperatingError('EINVAL', `the process of a mount does not answer "${request.verb}"`);
-    }
+  async place(): Promise<string | null> {
+    return (await this.#open?.mount.place()) ?? null;
   }
 
   /** Only pages that programs have changed through a mapping can be dirty. */
-  async #writeBack(): Promise<void> {
+  async writeBack(): Promise<void> {
     for (const ino of this.#open?.namespace.writers() ?? []) this.#open?.mount.forget(ino);
     await this.#open?.mount.forgotten();
   }
@@ -159,7 +181,7 @@ export class NodeMount {
     }
     const within = (work: Promise<void>): Promise<unknown> => Promise.race([work, systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late')]);
     if ((await within(mount.unmount({ lazy: true }))) !== 'late') return;
-    await within(this.#writeBack());
+    await within(this.writeBack());
     this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', { mountpoint: mount.mountpoint });
     mount.abort();
     await namespace.close();

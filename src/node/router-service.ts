@@ -4,13 +4,13 @@ import type { Log } from '../base/log.js';
 import type { KeyValueStore } from '../cluster/api/key-value.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
-import type { S3Server } from '../frontend/s3/api/server.js';
 import type { Folders } from '../config/folders.js';
 import { readDefinition, storeS3Settings, type PoolDefinition } from '../config/pool-definition.js';
 import type { S3Settings } from '../config/s3-settings.js';
+import type { S3Server } from '../frontend/s3/api/server.js';
 import { s3Report, type S3Report } from '../monitoring/api/server-report.js';
-import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
 import { ServerRunner } from '../process/server-runner.js';
+import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
 
 export interface RouterServiceOptions extends Pick<RouterOptions, 'peers' | 'buckets'> {
   readonly folders: Folders;

@@ -42,3 +42,6 @@ export const RENEWAL_PAUSE_FACTOR = 20;
 /** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
 export const CONVERT_RETRY_SECONDS = 600;
 export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
+
+/** The most snapshots that a schedule may keep. It leaves some of SNAPSHOTS_MAX for the operator's own. */
+export const SCHEDULE_COUNT_MAX = 4000;

@@ -3,6 +3,7 @@
  * and tests use it directly.
  */
 import { crashOnBug } from '../base/errors.js';
+import { settingKeys, type SettingKey, type Settings, type StoredSettings } from '../config/settings.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { PoolKeySlots } from '../disk/pool-key-slots.js';
 import type { TrafficMeter } from '../disk/traffic-meter.js';
@@ -13,11 +14,10 @@ import type { Storage } from '../storage/api/storage.js';
 import type { CheckJob } from './jobs/check-job.js';
 import type { DiskContents } from './jobs/disk-contents.js';
 import type { JobRunner } from './jobs/jobs.js';
-import type { PoolSettings } from './pool-settings.js';
-import type { MembershipChanger } from './members/membership-changer.js';
 import type { Services } from './jobs/services.js';
-import { settingKeys, type SettingKey, type Settings, type StoredSettings } from '../config/settings.js';
+import type { MembershipChanger } from './members/membership-changer.js';
 import type { PlannedOutages } from './members/planned-outages.js';
+import type { PoolSettings } from './pool-settings.js';
 
 const SYNC_BLOCKED =
   'disks went offline with unsynced data, so no later change can be made durable. Bring back the offline disks. ' +

@@ -7,13 +7,13 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { taskPages } from '../../src/cli/shared/snapshot-pages.js';
 import type { ControlClient } from '../../src/admin/socket/control-client.js';
-import type { ControlRequest } from '../../src/admin/control-protocol.js';
 import { Janitor } from '../support/janitor.js';
 import { rest } from './measure-group.js';
 import { Ostraka } from './subjects/ostraka.js';
 import { buildClient, measure } from './workloads/client.js';
+import type { ControlRequest } from '../../src/admin/operations.js';
+import { taskPages } from '../../src/admin/paging.js';
 
 const { values: options } = parseArgs({
   options: {
@@ -37,7 +37,10 @@ async function timedMs(action: () => Promise<unknown>): Promise<number> {
 const median = (values: number[]): string => (values.sort((a, b) => a - b)[values.length >> 1] ?? 0).toFixed(1);
 
 /** Returns the number of items in the answer. */
-async function finish(daemon: ControlClient, request: ControlRequest): Promise<number> {
+async function finish(
+  daemon: ControlClient,
+  request: ControlRequest<`snapshot-${'list' | 'diff' | 'restore' | 'delete'}`>,
+): Promise<number> {
   let count = 0;
   for await (const { items } of taskPages(daemon, request)) count += items.length;
   return count;

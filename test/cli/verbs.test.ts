@@ -11,6 +11,7 @@ import { mainProgram, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { Place, disks } from './place.js';
 import { byTier, longOnly } from '../support/tier.js';
+import { operations } from '../../src/admin/operations.js';
 
 const { usage, missing, refused: busy, disks: bad } = exitCodes;
 const six = ['d1', 'd2', 'd3', 'd4', 'd5', 'd6'];
@@ -117,7 +118,7 @@ t.test('sync: a file that cannot be read keeps no other from the disks', async (
   const [mountpoint = ''] = await place.folders('mnt', 'run');
   for (const name of ['first', 'hidden', 'last']) await writeFile(join(mountpoint, name), '', { mode: name === 'hidden' ? 0 : 0o600 });
   const asked: string[] = [];
-  const daemon = await ControlServer.open(place.at('run/photos.sock'), ({ verb }) => {
+  const daemon = await ControlServer.open(place.at('run/photos.sock'), operations, ({ request: { verb } }) => {
     asked.push(verb);
     return Promise.resolve(verb === 'writers' ? { mountpoint, paths: ['first', 'hidden', 'removed', 'last'] } : {});
   });
@@ -146,7 +147,7 @@ t.test('disk replace --watch: until the old disk is empty, also where something 
     secondsLeft: null,
     message: 'disks are out',
   };
-  const daemon = await ControlServer.open(place.at('run/photos.sock'), async (request) => {
+  const daemon = await ControlServer.open(place.at('run/photos.sock'), operations, async ({ request }) => {
     if (request.verb === 'status') return { disks: [{ number: 1, path: '/old', role: 'data', state: 'draining' }] };
     if (request.verb !== 'job') return { disk: { number: 7, path: '/new' }, warnings: [] };
     const state = request.kind === 'heal' ? healed : drains.shift();

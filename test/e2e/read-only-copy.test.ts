@@ -6,7 +6,6 @@ import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rename } from 'node:fs/promises';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { handleDiskRequest } from '../../src/admin/disks/operations.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { reportPool } from '../../src/monitoring/status/pool-report.js';
 import type { StatusReport } from '../../src/monitoring/api/status-report.js';
@@ -14,6 +13,7 @@ import { PoolRig, readFile, writeFile } from '../pool/pool-rig.js';
 import { until } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
+import { ask } from '../admin/ask.js';
 
 const content = randomBytes(3 << 20);
 
@@ -33,7 +33,7 @@ const report = (pool: Pool): Promise<StatusReport> => reportPool({ pool, name: '
 async function replace(rig: PoolRig, pool: Pool, disk: number): Promise<{ voter: boolean }> {
   const directory = `${rig.root}/new`;
   await mkdir(directory);
-  return (await handleDiskRequest(pool, { verb: 'disk-replace', disk: String(disk), directory, force: false })).disk;
+  return (await ask(pool, { verb: 'disk-replace', disk: String(disk), directory, force: false })).disk;
 }
 
 t.test('the only good copy is on a disk that takes no writes', async (t) => {
@@ -66,7 +66,7 @@ t.test(
     const [away, old] = [`${rig.root}/added1`, `${rig.root}/added2`] as const;
     for (const directory of [away, old]) {
       await mkdir(directory);
-      await handleDiskRequest(pool, { verb: 'disk-add', directory, zone: null });
+      await ask(pool, { verb: 'disk-add', directory, zone: null });
     }
     // 2+1 on five disks: some have a shard on both.
     const names = Array.from({ length: 12 }, (_, index) => `f${index}`);
@@ -123,7 +123,7 @@ t.test('a disk that can only be read is drained when it is replaced: what is dam
     pool = await rig.open();
     t.equal(pool.diskSet.disk(3), undefined, 'the others are enough, as far as anybody knows');
     await replace(rig, pool, 3);
-    const isGone = async (): Promise<boolean> => (await handleDiskRequest(pool, { verb: 'disk-remove', disk: '3', force: false })).gone;
+    const isGone = async (): Promise<boolean> => (await ask(pool, { verb: 'disk-remove', disk: '3', force: false })).gone;
     await until('it is empty, and goes', isGone, 120_000);
     t.ok((await readFile(pool, 'f')).equals(content), 'from the others');
     await rig.close(pool);

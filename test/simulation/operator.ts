@@ -5,10 +5,9 @@
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
 import type { DiskNumber } from '../../src/base/data/ids.js';
-import { handleDiskRequest, type DiskAnswer, type DiskRequest } from '../../src/admin/disks/operations.js';
+import type { DiskAnswer } from '../../src/admin/disks/operations.js';
 import type { JobAction } from '../../src/pool/jobs/jobs.js';
 import type { Pool } from '../../src/pool/pool.js';
-import { handleClassRequest } from '../../src/admin/classes/operations.js';
 import type { Member } from '../../src/disk/identity/membership.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';
@@ -16,6 +15,10 @@ import { chooseClassRequest } from './clients/class-requests.js';
 import type { Faults } from './world/faults.js';
 import { expect } from './violation.js';
 import type { World } from './world/world.js';
+import type { ControlRequest } from '../../src/admin/operations.js';
+import { ask } from '../admin/ask.js';
+
+type DiskRequest = ControlRequest<'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove'>;
 
 export type JobName = 'scrub' | 'heal' | 'rebalance' | 'check' | 'snapshot' | 'drain' | 'convert';
 export type DiskChangeName = 'add' | 'drain' | 'cancelDrain' | 'replace' | 'remove';
@@ -89,7 +92,7 @@ export class Operator {
     if (pool === undefined || working === undefined) return undefined;
     const request = chooseClassRequest(pool, working.rows(), seededRandom(seed));
     this.#ask(`class ${request.verb}`, async () => {
-      await handleClassRequest(pool, request);
+      await ask(pool, request);
     });
     return JSON.stringify(request);
   }
@@ -154,11 +157,11 @@ export class Operator {
     this.#changing = true;
     // Until it is answered it may have been done or not.
     if (named !== undefined) this.#promised.delete(named);
-    const ground = { clock: this.#world.clockOf(pool), checkNew: async () => [] };
+    const ground = { clock: this.#world.clockOf(pool), checkNewDisk: async () => [] };
     this.#ask(
       what,
       async () => {
-        const answer = await handleDiskRequest(pool, request, ground);
+        const answer = await ask(pool, request, ground);
         this.#learn(request, named, answer);
       },
       () => (this.#changing = false),

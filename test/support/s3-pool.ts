@@ -1,8 +1,8 @@
 /** A `TestPool` whose daemon serves S3 on a free port of the loopback address, with an admin's key and a client of the AWS SDK. */
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
-import type { NewKeyReport } from '../../src/admin/accounts/account-report.js';
 import type { StatusReport } from '../../src/monitoring/api/status-report.js';
 import { TestPool, type PoolOptions, type Teardown } from './pool.js';
+import type { NewKeyReport } from '../../src/admin/accounts/reports.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';

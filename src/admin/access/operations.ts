@@ -1,27 +1,20 @@
-/** Routes the requests of `ostraka share` and `ostraka policy test`. Their code is loaded on demand, like that of the S3 server. */
-import { systemClock } from '../../base/async/clock.js';
+/** The operations that share a file and test policies. Their code is loaded on demand, like that of the S3 server. */
+import { integer, text } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { findObject } from '../../namespace/objects/key-lookup.js';
 import { toText } from '../../namespace/objects/keys.js';
-import type { AccessContext } from './authoriser.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { AccessRequest } from './reports.js';
-import type { ObjectPlace, S3Report } from '../../monitoring/api/server-report.js';
 import type { Pool } from '../../pool/pool.js';
-import { placeInBucket } from '../api/paths.js';
+import { type Parsed, operation, ofBucket, always } from '../api/operation.js';
+import { placeInBucket, type ObjectPlace, objectPlaceSchema } from '../api/paths.js';
+import type { AccessContext } from './authoriser.js';
+import { shareFields, type ShareReport, shareReportSchema, policyTestFields, decisionReportSchema } from './reports.js';
 
-export function accessContext(pool: Pool, server: S3Report | null): AccessContext {
-  return { store: pool.namespace.objects, server, clock: systemClock };
-}
-
-export async function handleAccessRequest(pool: Pool, server: S3Report | null, request: AccessRequest): Promise<unknown> {
-  const context = accessContext(pool, server);
-  if (request.verb === 'share-locate') return locate(pool, request);
-  if (request.verb === 'policy-test') return (await import('./policy-test.js')).testPolicy(context, request);
+export async function shareObject(context: AccessContext, request: Parsed<typeof shareFields>): Promise<ShareReport> {
   return (await import('./share.js')).share(context, bucketNamed(context.store, request.bucket), request);
 }
 
-async function locate(pool: Pool, { ino, name, file }: AccessRequest<'share-locate'>): Promise<ObjectPlace> {
+async function locate(pool: Pool, ino: number, name: string, file: number): Promise<ObjectPlace> {
   const place = await placeInBucket(pool, ino, name);
   if (place === undefined)
     throw new OperatingError('EINVAL', 'the file is not in a bucket', {
@@ -33,3 +26,37 @@ async function locate(pool: Pool, { ino, name, file }: AccessRequest<'share-loca
     return { bucket: bucket.name, key: toText(key) };
   throw new OperatingError('EINVAL', 'no S3 key leads to this file', { hint: 'Give it a shorter path, or a name in UTF-8.' });
 }
+
+export const accessOperations = [
+  operation({
+    name: 'share',
+    summary: 'Presign a URL from which an object can be downloaded',
+    access: 'console',
+    changes: false,
+    discloses: true,
+    request: shareFields,
+    answer: shareReportSchema,
+    route: ofBucket,
+    audit: { fields: ['bucket', 'key', 'seconds', 'user', 'endpoint'], answer: ['access_key', 'user'], when: always },
+    run: shareObject,
+  }),
+  operation({
+    name: 'share-locate',
+    summary: 'Find the bucket and key of the inode `file`, which is called `name` in the directory `ino`',
+    access: 'console',
+    changes: false,
+    request: { ino: integer(1), name: text, file: integer(1) },
+    answer: objectPlaceSchema,
+    run: ({ pool }, { ino, name, file }) => locate(pool, ino, name, file),
+  }),
+  operation({
+    name: 'policy-test',
+    summary: 'Say whether an S3 request would be allowed, and by which statement',
+    access: 'console',
+    changes: false,
+    request: policyTestFields,
+    answer: decisionReportSchema,
+    route: { bucket: ({ resource = '' }) => /^(?:s3:\/\/|arn:aws:s3:::)?([^/]*)/.exec(resource)?.[1] },
+    run: async (host, request) => (await import('./policy-test.js')).testPolicy(host, request),
+  }),
+];

@@ -2,7 +2,6 @@
 import { isIP } from 'node:net';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { explain, type Decision, type Wanted } from '../../frontend/s3/access/request.js';
-import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { policyText } from '../../frontend/s3/auth/keyring.js';
 import { plainAddress } from '../../frontend/s3/overload/addresses.js';
@@ -11,14 +10,16 @@ import { NAME, resourceArn, roleArn, roleNamedBy } from '../../frontend/s3/polic
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { parseConditionKey } from '../../frontend/s3/policy/keys.js';
 import { roleNamed, userNamed } from '../../namespace/accounts/references.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { User } from '../../namespace/api/accounts.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { parseVersionId } from '../../namespace/api/version-ids.js';
-import type { AccessRequest, DecisionReport } from './reports.js';
-import { decide, type AccessContext } from './authoriser.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
+import type { Parsed } from '../api/operation.js';
+import { decide, type AccessContext } from './authoriser.js';
+import type { DecisionReport, policyTestFields } from './reports.js';
 
-type Request = AccessRequest<'policy-test'>;
+type Request = Parsed<typeof policyTestFields>;
 
 const DEFAULT_ADDRESS = '127.0.0.1';
 /** The user who has assumed a role has no part in the decisions for its session. */

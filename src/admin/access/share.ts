@@ -3,19 +3,20 @@ import { hostname } from 'node:os';
 import { OperatingError } from '../../base/errors.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { explain } from '../../frontend/s3/access/request.js';
-import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { activeUser } from '../../frontend/s3/auth/keyring.js';
 import { presignGet } from '../../frontend/s3/auth/presign.js';
 import type { ConditionKey } from '../../frontend/s3/policy/keys.js';
 import { parseTarget, percentEncode, percentEncodePath } from '../../frontend/s3/protocol/target.js';
 import { keysOfUser, keyWithId, userNamed } from '../../namespace/accounts/references.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { AccessKey, AccountView } from '../../namespace/api/accounts.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import type { AccessRequest, ShareReport } from './reports.js';
+import type { Parsed } from '../api/operation.js';
 import { decide, type AccessContext, authoriserOf } from './authoriser.js';
+import type { ShareReport, shareFields } from './reports.js';
 
-type Request = AccessRequest<'share'>;
+type Request = Parsed<typeof shareFields>;
 type Server = NonNullable<AccessContext['server']>;
 
 /** The condition keys that depend on the client that opens the URL. */

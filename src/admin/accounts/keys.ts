@@ -1,36 +1,30 @@
-/** Handles the requests of `ostraka key`. */
+/** The operations on the access keys of S3 users. */
+import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
 import { looksLikeNumber } from '../../base/data/ids.js';
+import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { keyWithId, userNamed } from '../../namespace/accounts/references.js';
-import type { AccessKey, AccountEdit, Accounts } from '../../namespace/api/accounts.js';
-import type { AccountRequest } from './account-protocol.js';
-import type { KeyReport, NewKeyReport, RotationReport } from './account-report.js';
-import { pageOf } from '../../monitoring/api/server-report.js';
-import { keyReport } from './reports.js';
-import { changeUser } from './users.js';
+import type { AccessKey, AccountEdit } from '../../namespace/api/accounts.js';
+import { operation } from '../api/operation.js';
+import { pageFields, pageSchema, pageOf } from '../api/page.js';
+import { SECONDS_MAX } from '../limits.js';
+import { changing, reading } from './names.js';
+import {
+  keyReport,
+  type KeyReport,
+  type NewKeyReport,
+  type RotationReport,
+  newKeyReportSchema,
+  keyReportSchema,
+  rotationReportSchema,
+} from './reports.js';
+import { changeUser, userFields, reuseName } from './users.js';
 
 /** The sizes of Amazon's keys, which some clients check. The secret has 200 random bits. */
 const KEY_ID_CHARACTERS = 20;
 const SECRET_CHARACTERS = 40;
 /** These need no quoting in a shell or a URL. Their number divides 256, so each is equally likely. */
 const KEY_ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
-
-export function handleKeyRequest(accounts: Accounts, nowSeconds: number, request: AccountRequest<`key-${string}`>): unknown {
-  switch (request.verb) {
-    case 'key-create':
-      return accounts.edit((edit) => createKey(edit, changeUser(edit, request.user, request).name, request.expires));
-    case 'key-list': {
-      const { items, next } = pageOf(accounts.accessKeys(), ({ id }) => id, request.after);
-      return { items: items.map((key) => keyReport({ view: accounts, nowSeconds }, key)), next };
-    }
-    case 'key-set':
-      return accounts.edit((edit) => report(edit, edit.changeKey(request.id, { disabled: request.disabled })));
-    case 'key-delete':
-      return accounts.edit((edit) => report(edit, edit.deleteKey(request.id)));
-    case 'key-rotate':
-      return accounts.edit((edit) => rotateKey(edit, request));
-  }
-}
 
 const report = (view: AccountEdit, key: AccessKey): KeyReport => keyReport({ view, nowSeconds: view.nowSeconds }, key);
 
@@ -46,8 +40,62 @@ function createKey(edit: AccountEdit, user: string, expiresSeconds: number | und
 }
 
 /** The old key never stays valid for longer than it would have. */
-function rotateKey(edit: AccountEdit, { id, graceSeconds, expires }: AccountRequest<'key-rotate'>): RotationReport {
+function rotateKey(edit: AccountEdit, id: string, graceSeconds: number, expires: number | undefined): RotationReport {
   const { user, expiresSeconds = Infinity } = keyWithId(edit, id);
   const old = edit.changeKey(id, { expiresSeconds: Math.min(expiresSeconds, edit.nowSeconds + graceSeconds) });
   return { ...createKey(edit, user, expires), old_key: report(edit, old) };
 }
+
+const expires = about('When the new key expires, in seconds since 1970.', v.optional(integer(0, SECONDS_MAX)));
+
+export const keyOperations = [
+  operation({
+    name: 'key-create',
+    summary: 'Create an access key, and its user if that is new',
+    ...changing,
+    request: { user: text, ...userFields, reuseName, expires },
+    answer: newKeyReportSchema,
+    audit: { fields: ['user', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName', 'expires'], answer: ['access_key'] },
+    run: ({ store }, request) =>
+      store.accounts.edit((edit) => createKey(edit, changeUser(edit, request.user, request).name, request.expires)),
+  }),
+  operation({
+    name: 'key-list',
+    summary: 'List the access keys, without their secrets',
+    ...reading,
+    request: pageFields,
+    answer: pageSchema(keyReportSchema),
+    audit: { when: ({ after }) => after === '' },
+    run({ store: { accounts }, clock }, { after }) {
+      const describe = (key: AccessKey): KeyReport => keyReport({ view: accounts, nowSeconds: clock.now().seconds }, key);
+      return pageOf(accounts.accessKeys(), ({ id }) => id, after, describe);
+    },
+  }),
+  operation({
+    name: 'key-set',
+    summary: 'Disable or enable an access key',
+    ...changing,
+    request: { id: text, disabled: flag },
+    answer: keyReportSchema,
+    audit: { answer: ['access_key', 'user'], as: ({ disabled }) => (disabled ? 'key-disable' : 'key-enable') },
+    run: ({ store }, { id, disabled }) => store.accounts.edit((edit) => report(edit, edit.changeKey(id, { disabled }))),
+  }),
+  operation({
+    name: 'key-rotate',
+    summary: 'Create a new key for the same user, and let the old one expire',
+    ...changing,
+    request: { id: text, graceSeconds: about('How long the old key still works.', integer(0)), expires },
+    answer: rotationReportSchema,
+    audit: { fields: ['graceSeconds', 'expires'], answer: ['access_key', 'user', 'old_key'] },
+    run: ({ store }, request) => store.accounts.edit((edit) => rotateKey(edit, request.id, request.graceSeconds, request.expires)),
+  }),
+  operation({
+    name: 'key-delete',
+    summary: 'Revoke an access key',
+    ...changing,
+    request: { id: text },
+    answer: keyReportSchema,
+    audit: { answer: ['access_key', 'user'] },
+    run: ({ store }, { id }) => store.accounts.edit((edit) => report(edit, edit.deleteKey(id))),
+  }),
+];

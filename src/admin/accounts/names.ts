@@ -1,6 +1,14 @@
 /** Changes the lists of names in accounts, and reads the names of policies. */
+import * as v from 'valibot';
+import { texts } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { BUILT_IN_POLICY_NAMES } from '../../namespace/api/accounts.js';
+
+export const names = v.optional(texts);
+
+/** What the declarations on accounts share. A change reads and writes in one transaction, so none loses another's change. */
+export const reading = { access: 'console', changes: false, route: 'accounts' } as const;
+export const changing = { ...reading, changes: true } as const;
 
 /** The most users, groups and roles that one request changes, which bounds its transaction. */
 const CHANGED_ROWS_MAX = 100;

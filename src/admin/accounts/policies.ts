@@ -1,37 +1,25 @@
-/** Handles the requests of `ostraka policy` that store and attach policies. */
+/** The operations that store identity policies and attach them. */
+import * as v from 'valibot';
+import { texts, text, about, flag } from '../../base/data/schemas.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
 import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
 import { groupNamed, noSuch, referrers, roleNamed, userNamed } from '../../namespace/accounts/references.js';
 import type { AccountEdit, Accounts, AccountView } from '../../namespace/api/accounts.js';
-import type { AccountRequest } from './account-protocol.js';
-import type { AttachmentReport, PolicyDetails, PolicyReport } from './account-report.js';
-import { pageOf, type Page } from '../../monitoring/api/server-report.js';
-import { alreadyExists, policyName, policyNames, rowsToChange, tally, without } from './names.js';
+import { type Parsed, operation } from '../api/operation.js';
+import { type Page, pageOf, pageFields, pageSchema, nameOf } from '../api/page.js';
+import { alreadyExists, policyName, policyNames, rowsToChange, tally, without, names, changing, reading } from './names.js';
+import {
+  type PolicyDetails,
+  type PolicyReport,
+  type AttachmentReport,
+  attachmentReportSchema,
+  policyDetailsSchema,
+  policyReportSchema,
+} from './reports.js';
 
-export function handlePolicyRequest(accounts: Accounts, request: AccountRequest<`policy-${string}`>): unknown {
-  switch (request.verb) {
-    case 'policy-create':
-      return createPolicy(accounts, request);
-    case 'policy-list':
-      return listPolicies(accounts, request.after);
-    case 'policy-show':
-      return policyDetails(accounts, policyName(request.name));
-    case 'policy-delete':
-      return accounts.edit((edit) => {
-        const report = policyDetails(edit, policyName(request.name));
-        edit.deletePolicy(report.policy);
-        return report;
-      });
-    case 'policy-attach':
-    case 'policy-detach':
-      return accounts.edit((edit) => changeAttachments(edit, request));
-  }
-}
+const attachmentFields = { policies: texts, users: names, groups: names, roles: names };
 
-async function createPolicy(accounts: Accounts, request: AccountRequest<'policy-create'>): Promise<PolicyDetails> {
-  const { replace = false } = request;
-  const document = withoutByteOrderMark(request.document);
-  const name = policyName(request.name);
+async function createPolicy(accounts: Accounts, name: string, document: string, replace = false): Promise<PolicyDetails> {
   // It is loaded on demand, because most daemons never parse a policy.
   const { parsePolicy } = await import('../../frontend/s3/policy/document.js');
   parsePolicy(document, { kind: 'identity' });
@@ -44,9 +32,12 @@ async function createPolicy(accounts: Accounts, request: AccountRequest<'policy-
 
 function listPolicies(view: AccountView, after: string): Page<PolicyReport> {
   const counts = tally([...view.users(), ...view.groups(), ...view.roles()].map(({ policies }) => policies));
-  const names = [...BUILT_IN_POLICIES.keys(), ...view.policies().map(({ name }) => name)];
-  const all = names.map((policy) => ({ policy, built_in: BUILT_IN_POLICIES.has(policy), attachment_count: counts.get(policy) ?? 0 }));
-  return pageOf(all, ({ policy }) => policy, after);
+  const report = (policy: string): PolicyReport => ({
+    policy,
+    built_in: BUILT_IN_POLICIES.has(policy),
+    attachment_count: counts.get(policy) ?? 0,
+  });
+  return pageOf([...BUILT_IN_POLICIES.keys(), ...view.policies().map(nameOf)], String, after, report);
 }
 
 function policyDetails(view: AccountView, policy: string): PolicyDetails {
@@ -58,10 +49,10 @@ function policyDetails(view: AccountView, policy: string): PolicyDetails {
   return { policy, built_in: BUILT_IN_POLICIES.has(policy), attachment_count: count, users, groups, roles, document };
 }
 
-function changeAttachments(edit: AccountEdit, request: AccountRequest<'policy-attach' | 'policy-detach'>): AttachmentReport {
+function changeAttachments(edit: AccountEdit, request: Parsed<typeof attachmentFields>, attaches: boolean): AttachmentReport {
   const policies = policyNames(request.policies);
   const changed = <T extends { readonly name: string; readonly policies: readonly string[] }>(kind: string, holder: T): T => {
-    if (request.verb === 'policy-attach') return { ...holder, policies: [...holder.policies, ...policies] };
+    if (attaches) return { ...holder, policies: [...holder.policies, ...policies] };
     const absent = (policy: string): string => `the policy "${policy}" is not attached to the ${kind} "${holder.name}"`;
     return { ...holder, policies: without(holder.policies, policies, absent, `"ostraka ${kind} show" lists what is attached.`) };
   };
@@ -71,3 +62,66 @@ function changeAttachments(edit: AccountEdit, request: AccountRequest<'policy-at
   for (const name of roles) edit.putRole(changed('role', roleNamed(edit, name)));
   return { policies, users, groups, roles };
 }
+
+const attachment = {
+  ...changing,
+  request: attachmentFields,
+  answer: attachmentReportSchema,
+  audit: { fields: ['policies', 'users', 'groups', 'roles'] },
+} as const;
+
+export const policyOperations = [
+  operation({
+    name: 'policy-create',
+    summary: 'Store an identity policy',
+    ...changing,
+    request: { name: text, document: about('The JSON text, in the language of AWS IAM.', text), replace: v.optional(flag) },
+    answer: policyDetailsSchema,
+    // A document that is refused may be another file, given by mistake.
+    audit: { fields: ['name', 'replace'], answer: ['document'] },
+    run: ({ store }, { name, document, replace }) =>
+      createPolicy(store.accounts, policyName(name), withoutByteOrderMark(document), replace),
+  }),
+  operation({
+    name: 'policy-list',
+    summary: 'List the built-in and the stored policies',
+    ...reading,
+    request: pageFields,
+    answer: pageSchema(policyReportSchema),
+    run: ({ store }, { after }) => listPolicies(store.accounts, after),
+  }),
+  operation({
+    name: 'policy-show',
+    summary: "Show a policy's document, and what it is attached to",
+    ...reading,
+    request: { name: text },
+    answer: policyDetailsSchema,
+    run: ({ store }, { name }) => policyDetails(store.accounts, policyName(name)),
+  }),
+  operation({
+    name: 'policy-attach',
+    summary: 'Attach policies to users, groups or roles',
+    ...attachment,
+    run: ({ store }, request) => store.accounts.edit((edit) => changeAttachments(edit, request, true)),
+  }),
+  operation({
+    name: 'policy-detach',
+    summary: 'Detach policies from users, groups or roles',
+    ...attachment,
+    run: ({ store }, request) => store.accounts.edit((edit) => changeAttachments(edit, request, false)),
+  }),
+  operation({
+    name: 'policy-delete',
+    summary: 'Delete a stored policy that is not attached',
+    ...changing,
+    request: { name: text },
+    answer: policyDetailsSchema,
+    audit: { fields: ['name'] },
+    run: ({ store }, { name }) =>
+      store.accounts.edit((edit) => {
+        const report = policyDetails(edit, policyName(name));
+        edit.deletePolicy(report.policy);
+        return report;
+      }),
+  }),
+];

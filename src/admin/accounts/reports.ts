@@ -1,17 +1,100 @@
-/** Describes users, groups, roles and access keys for the commands. No report contains a secret. */
+/** Describes users, groups, roles, policies and access keys, as `--json` prints them. Times are seconds since 1970. */
+import * as v from 'valibot';
+import { text, about, flag, count, type Infer, texts } from '../../base/data/schemas.js';
 import { lostUser } from '../../namespace/accounts/account-store.js';
 import { hasPolicy, keysOfUser, referrers } from '../../namespace/accounts/references.js';
 import type { AccessKey, AccountView, Group, Role, User } from '../../namespace/api/accounts.js';
 import type { Buckets } from '../../namespace/api/object-store.js';
-import type {
-  GroupDetails,
-  GroupReport,
-  KeyReport,
-  MissingReport,
-  RoleReport,
-  UserDetails,
-  UserReport,
-} from './account-report.js';
+
+/** An access key without its secret. */
+export const keyReportSchema = v.object({
+  access_key: text,
+  user: text,
+  admin: about('The policy "admin" is attached to the user, or to one of the user\'s groups.', flag),
+  uid: count,
+  gid: count,
+  created_at: count,
+  expires_at: v.nullable(count),
+  state: about('Only an active key is accepted.', v.picklist(['active', 'disabled', 'expired', 'user-disabled'])),
+});
+export type KeyReport = Infer<typeof keyReportSchema>;
+
+export const newKeyReportSchema = v.object({
+  ...keyReportSchema.entries,
+  secret_key: text,
+  policies: about('Those of the user.', texts),
+  groups: texts,
+});
+export type NewKeyReport = Infer<typeof newKeyReportSchema>;
+
+export const rotationReportSchema = v.object({ ...newKeyReportSchema.entries, old_key: keyReportSchema });
+export type RotationReport = Infer<typeof rotationReportSchema>;
+
+/** The groups and policies that a user, group or role refers to although they do not exist. Its requests are refused if there are any. */
+export const missingReportSchema = v.object({ missing_groups: texts, missing_policies: texts });
+export type MissingReport = Infer<typeof missingReportSchema>;
+
+export const userReportSchema = v.object({
+  ...missingReportSchema.entries,
+  user: text,
+  arn: text,
+  disabled: flag,
+  uid: count,
+  gid: count,
+  policies: texts,
+  groups: texts,
+});
+export type UserReport = Infer<typeof userReportSchema>;
+
+export const userDetailsSchema = v.object({
+  ...userReportSchema.entries,
+  keys: v.array(keyReportSchema),
+  roles: about("The roles that trust the user, or one of the user's groups.", texts),
+  buckets: about('The buckets that the user owns.', texts),
+});
+export type UserDetails = Infer<typeof userDetailsSchema>;
+
+export const groupReportSchema = v.object({ ...missingReportSchema.entries, group: text, policies: texts, member_count: count });
+export type GroupReport = Infer<typeof groupReportSchema>;
+
+export const groupDetailsSchema = v.object({
+  ...groupReportSchema.entries,
+  members: texts,
+  roles: about('The roles that trust the group.', texts),
+});
+export type GroupDetails = Infer<typeof groupDetailsSchema>;
+
+export const roleReportSchema = v.object({
+  ...missingReportSchema.entries,
+  role: text,
+  arn: text,
+  policies: texts,
+  trusted_users: texts,
+  trusted_groups: texts,
+  max_session_seconds: count,
+  created_at: count,
+});
+export type RoleReport = Infer<typeof roleReportSchema>;
+
+export const policyReportSchema = v.object({
+  policy: text,
+  built_in: flag,
+  attachment_count: about('The number of users, groups and roles that it is attached to.', count),
+});
+export type PolicyReport = Infer<typeof policyReportSchema>;
+
+export const holdersSchema = v.object({ users: texts, groups: texts, roles: texts });
+export type Holders = Infer<typeof holdersSchema>;
+
+export const policyDetailsSchema = v.object({
+  ...policyReportSchema.entries,
+  ...holdersSchema.entries,
+  document: about('The JSON text.', text),
+});
+export type PolicyDetails = Infer<typeof policyDetailsSchema>;
+
+export const attachmentReportSchema = v.object({ ...holdersSchema.entries, policies: texts });
+export type AttachmentReport = Infer<typeof attachmentReportSchema>;
 
 const ARN_PREFIX = 'arn:aws:iam::000000000000:';
 

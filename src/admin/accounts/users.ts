@@ -1,14 +1,30 @@
-/** Handles the requests of `ostraka user` and `ostraka group`. */
-import { UNPRIVILEGED_ID } from '../../namespace/accounts/account-store.js';
-import { groupNamed, userNamed } from '../../namespace/accounts/references.js';
-import type { AccountEdit, Accounts, User } from '../../namespace/api/accounts.js';
-import type { ObjectStore, Owner } from '../../namespace/api/object-store.js';
+/** The operations on S3 users. */
+import * as v from 'valibot';
+import { integer, about, flag, text } from '../../base/data/schemas.js';
+import { OperatingError } from '../../base/errors.js';
 import { ownUid } from '../../config/folders.js';
-import type { AccountRequest, UserChange } from './account-protocol.js';
-import type { UserDetails } from './account-report.js';
-import { pageOf } from '../../monitoring/api/server-report.js';
-import { alreadyExists, policyNames, rowsToChange, tally, without } from './names.js';
-import { groupDetails, groupReport, userDetails, userReport } from './reports.js';
+import { UNPRIVILEGED_ID } from '../../namespace/accounts/account-store.js';
+import { userNamed } from '../../namespace/accounts/references.js';
+import type { AccountEdit, User } from '../../namespace/api/accounts.js';
+import type { ObjectStore, Owner } from '../../namespace/api/object-store.js';
+import type { Host } from '../api/host.js';
+import { type Parsed, operation } from '../api/operation.js';
+import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
+import { OWNER_ID_MAX } from '../limits.js';
+import { alreadyExists, policyNames, names, changing, reading } from './names.js';
+import { userDetails, userReport, type UserDetails, userDetailsSchema, userReportSchema } from './reports.js';
+
+const ownerId = v.optional(integer(0, OWNER_ID_MAX));
+export const ownerFields = { uid: about('The owner of the files that are stored through S3.', ownerId), gid: ownerId };
+
+export const userFields = {
+  admin: about('Attaches or detaches the policy "admin".', v.optional(flag)),
+  policies: about('These are added to those that the user has.', names),
+  groups: about('These are added to those that the user is in.', names),
+  ...ownerFields,
+};
+export const reuseName = about("Allows a deleted user's name, with the access that ACLs and policies give it.", v.optional(flag));
+export type UserChange = Parsed<typeof userFields> & { readonly disabled?: boolean | undefined };
 
 /** A remote client must not create files that belong to root unless the operator asks for that. */
 export function defaultOwner(): Owner {
@@ -27,84 +43,75 @@ export function changeUser(edit: AccountEdit, name: string, change: UserChange &
   return edit.putUser({ name, uid, gid, policies, groups, disabled }, change.reuseName);
 }
 
-export function handleUserRequest(
-  { accounts, buckets }: Pick<ObjectStore, 'accounts' | 'buckets'>,
-  nowSeconds: number,
-  request: AccountRequest<`user-${string}`>,
-): unknown {
-  const details = (view: AccountEdit, user: User): UserDetails => userDetails({ view, nowSeconds: view.nowSeconds }, buckets, user);
-  switch (request.verb) {
-    case 'user-create':
-      return accounts.edit((edit) => {
+function details(edit: AccountEdit, { buckets }: ObjectStore, user: User): UserDetails {
+  return userDetails({ view: edit, nowSeconds: edit.nowSeconds }, buckets, user);
+}
+
+async function refuseOwnerElsewhere({ cluster }: Host, user: string): Promise<void> {
+  const [first, ...rest] = user === '' ? [] : ((await cluster?.bucketsOf(user)) ?? []);
+  if (first === undefined) return;
+  throw new OperatingError('EBUSY', `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`, {
+    hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
+  });
+}
+
+export const userOperations = [
+  operation({
+    name: 'user-create',
+    summary: 'Create an S3 user',
+    ...changing,
+    request: { name: text, ...userFields, reuseName },
+    answer: userDetailsSchema,
+    audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName'] },
+    run: ({ store }, request) =>
+      store.accounts.edit((edit) => {
         if (edit.user(request.name) !== undefined) alreadyExists('user', request.name, 'Change it with "ostraka user set".');
-        return details(edit, changeUser(edit, request.name, request));
-      });
-    case 'user-list': {
-      const { items, next } = pageOf(accounts.users(), ({ name }) => name, request.after);
-      return { items: items.map((user) => userReport(accounts, user)), next };
-    }
-    case 'user-show':
-      return userDetails({ view: accounts, nowSeconds }, buckets, userNamed(accounts, request.name));
-    case 'user-set':
-      return accounts.edit((edit) => details(edit, changeUser(edit, userNamed(edit, request.name).name, request)));
-    case 'user-delete':
-      return accounts.edit((edit) => {
-        const report = details(edit, userNamed(edit, request.name));
-        edit.deleteUser(request.name);
+        return details(edit, store, changeUser(edit, request.name, request));
+      }),
+  }),
+  operation({
+    name: 'user-list',
+    summary: 'List the S3 users',
+    ...reading,
+    request: pageFields,
+    answer: pageSchema(userReportSchema),
+    run: ({ store: { accounts } }, { after }) => pageOf(accounts.users(), nameOf, after, (user) => userReport(accounts, user)),
+  }),
+  operation({
+    name: 'user-show',
+    summary: "Show a user's policies, groups, keys, roles and buckets",
+    ...reading,
+    request: { name: text },
+    answer: userDetailsSchema,
+    async run({ store: { accounts, buckets }, clock, cluster }, { name }) {
+      const own = userDetails({ view: accounts, nowSeconds: clock.now().seconds }, buckets, userNamed(accounts, name));
+      return cluster === undefined ? own : { ...own, buckets: [...own.buckets, ...(await cluster.bucketsOf(name))].sort() };
+    },
+  }),
+  operation({
+    name: 'user-set',
+    summary: 'Change a user; omitted fields keep their values',
+    ...changing,
+    request: { name: text, ...userFields, disabled: v.optional(flag) },
+    answer: userDetailsSchema,
+    audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'disabled'] },
+    run: ({ store }, request) =>
+      store.accounts.edit((edit) => details(edit, store, changeUser(edit, userNamed(edit, request.name).name, request))),
+  }),
+  operation({
+    name: 'user-delete',
+    summary: 'Delete a user and its keys',
+    ...changing,
+    request: { name: text },
+    answer: userDetailsSchema,
+    audit: { fields: ['name'] },
+    async run(host, { name }) {
+      await refuseOwnerElsewhere(host, name);
+      return host.store.accounts.edit((edit) => {
+        const report = details(edit, host.store, userNamed(edit, name));
+        edit.deleteUser(name);
         return report;
       });
-  }
-}
-
-function addMembers(edit: AccountEdit, group: string, users: readonly string[] | undefined): void {
-  for (const name of rowsToChange(users)) {
-    const user = userNamed(edit, name);
-    edit.putUser({ ...user, groups: [...user.groups, group] });
-  }
-}
-
-function removeMembers(edit: AccountEdit, group: string, users: readonly string[]): void {
-  for (const name of users) {
-    const user = userNamed(edit, name);
-    const absent = (): string => `the user "${name}" is not in the group "${group}"`;
-    edit.putUser({ ...user, groups: without(user.groups, [group], absent, '"ostraka user show" lists the groups of a user.') });
-  }
-}
-
-export function handleGroupRequest(accounts: Accounts, request: AccountRequest<`group-${string}`>): unknown {
-  switch (request.verb) {
-    case 'group-create':
-      return accounts.edit((edit) => {
-        const { name } = request;
-        if (edit.group(name) !== undefined) alreadyExists('group', name, 'Change it with "ostraka group add" or "ostraka policy attach".');
-        const group = edit.putGroup({ name, policies: policyNames(request.policies) });
-        addMembers(edit, name, request.users);
-        return groupDetails(edit, group);
-      });
-    case 'group-list': {
-      const members = tally(accounts.users().map(({ groups }) => groups));
-      const { items, next } = pageOf(accounts.groups(), ({ name }) => name, request.after);
-      return { items: items.map((group) => groupReport(accounts, group, members.get(group.name) ?? 0)), next };
-    }
-    case 'group-show':
-      return groupDetails(accounts, groupNamed(accounts, request.name));
-    case 'group-delete':
-      return accounts.edit((edit) => {
-        const report = groupDetails(edit, groupNamed(edit, request.name));
-        edit.deleteGroup(request.name);
-        return report;
-      });
-    case 'group-add':
-      return accounts.edit((edit) => {
-        const group = groupNamed(edit, request.name);
-        addMembers(edit, group.name, request.users);
-        return groupDetails(edit, group);
-      });
-    case 'group-remove':
-      return accounts.edit((edit) => {
-        const removed = rowsToChange(request.users);
-        removeMembers(edit, request.name, removed);
-        return { removed };
-      });
-  }
-}
+    },
+  }),
+];

@@ -1,20 +1,19 @@
 /**
- * Records control requests as `control-rules.ts` decides. A request is answered only after its line is durable. An action of many steps gets
- * two lines: one after its first step, and one when it has ended or its connection has closed.
+ * Records requests in the audit log, as their operations declare. A request is answered only after its line is durable. An action of many
+ * steps gets two lines: one after its first step, and one when it has ended or its connection has closed.
  */
 import { asOperatingError } from '../../base/errors.js';
-import type { Caller } from '../../monitoring/audit/caller.js';
-import type { ControlRequest } from '../control-protocol.js';
-import type { Action, AdminLog } from '../../monitoring/audit/admin-log.js';
-import { ruleOf, STEP, type Rule } from '../control-rules.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { isValidStoreAddress } from '../../disk/s3/address.js';
-
-type Fields = Readonly<Record<string, unknown>>;
+import type { Action, AdminLog } from '../../monitoring/audit/admin-log.js';
+import { ownCaller } from '../../monitoring/audit/caller.js';
+import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { type Call, isChange } from './operation.js';
 
 interface Running {
   readonly action: Action;
-  readonly rule: Rule;
+  /** The fields of the answers that are recorded. */
+  readonly answer: readonly string[];
   /** An error's message may quote the request, so it is recorded only if every text of the request is. */
   readonly showsMessage: boolean;
 }
@@ -23,21 +22,13 @@ export class ControlAudit {
   /** The action of each connection that waits for its next step. */
   readonly #unfinished = new WeakMap<AbortSignal, Running>();
 
-  /** @param owner stands for a command of an earlier version, which does not introduce itself; only that user can connect */
-  constructor(
-    private readonly log: AdminLog,
-    private readonly owner: Caller,
-  ) {}
+  constructor(private readonly log: AdminLog) {}
 
   /** Runs `handle`, records the outcome, and passes it on. */
-  async run(
-    request: ControlRequest,
-    connection: AbortSignal,
-    caller: Caller | undefined,
-    handle: () => Promise<unknown>,
-  ): Promise<unknown> {
-    const rule = ruleOf(request);
-    const running = rule === STEP ? this.#take(connection) : rule && this.#begin(request, rule, caller ?? this.owner);
+  async run(call: Call, handle: () => unknown): Promise<unknown> {
+    const { operation, request, connection } = call;
+    const continued = operation.steps?.verb === operation.name ? this.#take(connection) : undefined;
+    const running = continued ?? this.#begin(call);
     if (running === undefined) return handle();
     const { action, showsMessage } = running;
     let answer: unknown;
@@ -48,23 +39,27 @@ export class ControlAudit {
       await this.log.record(action, { code, message: showsMessage ? message : undefined });
       throw thrown;
     }
-    const fields = (answer ?? {}) as Fields;
-    for (const name of running.rule.answer ?? []) {
-      const [value, before] = [fields[name], action.details[detailName(action.operation, name)]];
+    for (const name of running.answer) {
+      const [value, before] = [fieldsOf(answer)[name], action.details[detailName(action.operation, name)]];
       // The counts of the steps add up.
-      const total = rule === STEP && typeof value === 'number' && typeof before === 'number' ? value + before : value;
+      const total = continued && typeof value === 'number' && typeof before === 'number' ? value + before : value;
       action.details[detailName(action.operation, name)] = total ?? before;
     }
-    if (running.rule.hasSteps !== true || !hasNextStep(fields)) await this.log.record(action, 'ok');
-    else await this.#awaitStep(connection, running, rule !== STEP);
+    if (operation.steps?.next(answer, request) === undefined) await this.log.record(action, 'ok');
+    else await this.#awaitStep(connection, running, continued === undefined);
     return answer;
   }
 
-  #begin(request: ControlRequest, rule: Rule, caller: Caller): Running {
-    const { verb, ...fields }: Fields & Pick<ControlRequest, 'verb'> = request;
-    const details = Object.fromEntries(rule.fields.map((name) => [detailName(verb, name), detailValue(name, fields[name])]));
-    const showsMessage = Object.entries(fields).every(([name, value]) => rule.fields.includes(name) || !holdsText(value));
-    return { action: this.log.begin(caller, rule.operation?.(request) ?? verb, { path: caller.path, ...details }), rule, showsMessage };
+  #begin(call: Call): Running | undefined {
+    const { verb, ...fields } = call.request;
+    const { fields: named = [], answer = [], as, when } = call.operation.audit ?? {};
+    if (!(when?.(fields) ?? isChange(call))) return undefined;
+    // A command of an earlier version does not introduce itself. Only the daemon's own user can connect.
+    const caller = call.caller ?? { uid: ownCaller().uid, user: ownCaller().user };
+    const details: Record<string, unknown> = { path: caller.path };
+    for (const name of named) if (fields[name] !== undefined) details[detailName(verb, name)] = detailValue(name, fields[name]);
+    const showsMessage = Object.entries(fields).every(([name, value]) => named.includes(name) || !holdsText(value));
+    return { action: this.log.begin(caller, as?.(fields) ?? verb, details), answer, showsMessage };
   }
 
   #take(connection: AbortSignal): Running | undefined {
@@ -102,8 +97,4 @@ function detailName(verb: string, field: string): string {
 
 function holdsText(value: unknown): boolean {
   return (typeof value === 'string' && value !== '') || (typeof value === 'object' && value !== null);
-}
-
-function hasNextStep({ done, cursor }: Fields): boolean {
-  return done === false || (Array.isArray(cursor) && cursor.length > 0);
 }

@@ -3,8 +3,8 @@
  * slow reader slows the work down.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, type OperatingError } from '../../base/errors.js';
-import { CONTROL_LINE_BYTES_MAX } from '../control-protocol.js';
+import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 
 /** A page is full at this length of JSON. It leaves room for one more item, and for characters of several bytes. */
 const PAGE_LENGTH = CONTROL_LINE_BYTES_MAX / 16;
@@ -95,5 +95,44 @@ export class PagedTask<Item, State> {
     this.#length -= length;
     this.#wakeWork();
     return { items, state: this.state, done: this.#hasEnded && this.#failure === undefined && this.#items.length === 0 };
+  }
+}
+
+type AnyTask = Pick<PagedTask<unknown, unknown>, 'page' | 'cancel' | 'ended'>;
+
+/** The tasks of a daemon. Each belongs to a connection: `snapshot-more` fetches its next page, and closing the connection cancels it. */
+export class Tasks {
+  /** The last task of each connection. */
+  readonly #last = new WeakMap<AbortSignal, AnyTask>();
+  readonly #running = new Map<AnyTask, string>();
+
+  /** Resolves with the first page. */
+  begin<Item, State>(connection: AbortSignal, kind: string, task: PagedTask<Item, State>): Promise<TaskPage<Item, State>> {
+    const cancel = (): void => task.cancel(new OperatingError('ECANCELED', 'the command has ended'));
+    this.#last.get(connection)?.cancel(new OperatingError('ECANCELED', 'the command has started another task'));
+    this.#last.set(connection, task);
+    this.#running.set(task, kind);
+    connection.addEventListener('abort', cancel);
+    if (connection.aborted) cancel();
+    void task.ended.then(() => {
+      this.#running.delete(task);
+      connection.removeEventListener('abort', cancel);
+    });
+    return task.page();
+  }
+
+  more(connection: AbortSignal): Promise<TaskPage<unknown, unknown>> {
+    return (this.#last.get(connection) ?? refuse('EINVAL', 'this connection has started no task')).page();
+  }
+
+  runs(kind: string): boolean {
+    return [...this.#running.values()].includes(kind);
+  }
+
+  /** Cancels all tasks, and waits for their steps in progress. */
+  async interrupt(): Promise<void> {
+    const reason = new OperatingError('ECANCELED', 'the command was interrupted, because the daemon is stopping or restarting');
+    for (const task of this.#running.keys()) task.cancel(reason);
+    await Promise.all([...this.#running.keys()].map(({ ended }) => ended));
   }
 }

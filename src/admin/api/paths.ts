@@ -1,11 +1,58 @@
-/** Finds the bucket and the key of a path in the pool. */
+/** Finds what a request names by an inode or by a path from the root of the pool, and the bucket and key of a path. */
+import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { text, about, type Infer, integer } from '../../base/data/schemas.js';
+import { OperatingError, refuse } from '../../base/errors.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
+import { isDirectory } from '../../namespace/api/modes.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { keyAt } from '../../namespace/objects/key-places.js';
-import { toBytes } from '../../namespace/objects/keys.js';
+import { toBytes, toText } from '../../namespace/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
+import type { Parsed } from './operation.js';
+
+export const objectPlaceSchema = v.object({ bucket: text, key: about("It is empty for the bucket's own directory.", text) });
+export type ObjectPlace = Infer<typeof objectPlaceSchema>;
+
+export const placeFields = {
+  path: about('A path from the root of the pool. Symbolic links are not followed.', v.optional(text)),
+  ino: about('An inode number, in place of `path`.', v.optional(integer(1))),
+};
+export type Place = Parsed<typeof placeFields>;
+
+interface Found {
+  readonly ino: number;
+  readonly isDirectory: boolean;
+  /** The last name, with one character for each byte. The root has none. */
+  readonly name?: { readonly parent: number; readonly name: string };
+}
+
+/** It follows no symbolic links, because their targets may be paths of the machine. @throws OperatingError ENOENT, ENOTDIR, EINVAL */
+export async function lookUp({ namespace: { metadataStore } }: Pool, path: string, what = 'file or directory'): Promise<Found> {
+  // An unset variable must not stand for the whole pool.
+  if (path === '') throw new OperatingError('EINVAL', 'the path is empty', { hint: 'Write / for the entire pool.' });
+  let found: Found = { ino: ROOT_INO, isDirectory: true };
+  for (const part of path.split('/').filter((each) => each !== '' && each !== '.')) {
+    if (!found.isDirectory) throw new OperatingError('ENOTDIR', `"${toText(found.name?.name ?? '')}" is not a directory`, { path });
+    const name = { parent: found.ino, name: toBytes(part) };
+    const entry = await metadataStore.dirent(name.parent, name.name);
+    const row = entry && (await metadataStore.inode(entry.ino));
+    if (row === undefined)
+      throw new OperatingError('ENOENT', `the pool has no such ${what}`, {
+        path,
+        hint: "Give a path in the pool's mount, or a path from the root of the pool.",
+      });
+    found = { ino: row.ino, isDirectory: isDirectory(row.mode), name };
+  }
+  return found;
+}
+
+/** @throws OperatingError EINVAL unless exactly one of the two fields is given */
+export async function findPlace(pool: Pool, { ino, path }: Place): Promise<Pick<Found, 'ino' | 'name'>> {
+  if (path === undefined) return { ino: ino ?? refuse('EINVAL', 'the request needs the field "path"') };
+  return ino === undefined ? lookUp(pool, path) : refuse('EINVAL', 'the request has both "path" and "ino"');
+}
 
 /**
  * Returns undefined if the path `rest` below the directory `ino` is in no bucket. The key has one character for each byte. It is empty for

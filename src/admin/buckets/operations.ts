@@ -1,52 +1,62 @@
-/** Handles the requests of `ostraka bucket`. */
-import { Buffer } from 'node:buffer';
+/** The operations on buckets. */
+import { posix } from 'node:path';
+import * as v from 'valibot';
 import { must } from '../../base/assert.js';
-import { systemClock } from '../../base/async/clock.js';
+import { integer, about, type Infer, text, flag } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
-import { BYPASS_SETTING, bypassOf, type Bypass } from '../../frontend/s3/api/object-lock.js';
-import { ROOT_INO } from '../../index/schema/inode-row.js';
+import { BYPASS_SETTING, bypassOf, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
+import { summariseUploads, uploadsSummarySchema } from '../../monitoring/api/server-report.js';
 import { userNamed } from '../../namespace/accounts/references.js';
-import { isDirectory } from '../../namespace/api/modes.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
-import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { AccessContext } from '../access/authoriser.js';
-import type * as BucketAccess from '../access/bucket-access.js';
-import { defaultOwner } from '../accounts/users.js';
-import type { ControlRequest, VersioningRequest } from '../control-protocol.js';
-import { type BucketReport, pageOf, summariseUploads } from '../../monitoring/api/server-report.js';
+import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
+import { toText } from '../../namespace/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
+import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
+import type { AccessContext } from '../access/authoriser.js';
+import { defaultOwner, ownerFields } from '../accounts/users.js';
+import type { Host } from '../api/host.js';
+import { type Parsed, operation } from '../api/operation.js';
+import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
+import { lookUp } from '../api/paths.js';
+import type * as BucketAccess from './bucket-access.js';
+import { type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
 
-type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
+const retentionSchema = v.strictObject({
+  mode: v.picklist(['governance', 'compliance']),
+  count: integer(1, DEFAULT_RETENTION_MAX.days),
+  unit: v.picklist(['days', 'years']),
+});
+const versioningSchema = v.strictObject({
+  state: v.optional(v.picklist(['enabled', 'suspended'])),
+  objectLock: about('Enables Object Lock, which cannot be undone.', v.optional(v.literal(true))),
+  defaultRetention: v.nullish(retentionSchema),
+  bypass: about('The users who may weaken locks.', v.optional(v.picklist(BYPASS_CHOICES))),
+});
+export type VersioningRequest = Infer<typeof versioningSchema>;
+
+const createFields = {
+  name: text,
+  directory: about('An existing directory to publish: its path from the root, or its inode.', v.optional(v.union([text, integer(1)]))),
+  owner: v.optional(text),
+  ...ownerFields,
+  versioning: v.optional(versioningSchema),
+};
+const setFields = {
+  name: text,
+  owner: about('Null leaves the bucket without an owner.', v.nullish(text)),
+  policy: about('The JSON text. Null removes the policy.', v.nullish(text)),
+  private: about('Switches all of Block Public Access on or off. True also removes the ACL.', v.optional(flag)),
+  versioning: v.optional(versioningSchema),
+};
 
 /** No user has this name, so a bucket with this owner belongs to no user. */
 const NO_OWNER = '';
 
 /** It is loaded on demand, because most daemons never parse a policy. */
-const bucketAccess = (): Promise<typeof BucketAccess> => import('../access/bucket-access.js');
+const bucketAccess = (): Promise<typeof BucketAccess> => import('./bucket-access.js');
 
-export async function handleS3Request(pool: Pool, access: AccessContext, request: Request<`bucket-${string}`>): Promise<unknown> {
-  const { buckets } = pool.namespace.objects;
-  switch (request.verb) {
-    case 'bucket-create':
-      return bucketReport(pool, access, await createBucket(pool, request));
-    case 'bucket-list': {
-      const { items, next } = pageOf(buckets.all(), ({ name }) => name, request.after);
-      return { items: await bucketReports(pool, access, items), next };
-    }
-    case 'bucket-show': {
-      const bucket = bucketNamed(pool.namespace.objects, request.name);
-      const uploads = summariseUploads([(await pool.namespace.objects.uploads.totals()).get(bucket.directory)]);
-      return { ...(await bucketReport(pool, access, bucket)), ...(await bucketAccess()).accessReport(access, bucket), uploads };
-    }
-    case 'bucket-set':
-      return bucketReport(pool, access, await setBucket(access, request));
-    case 'bucket-delete':
-      return deleteBucket(pool, access, request);
-  }
-}
-
-async function createBucket(pool: Pool, request: Request<'bucket-create'>): Promise<Bucket> {
+async function createBucket(pool: Pool, request: Parsed<typeof createFields>): Promise<Bucket> {
   const { accounts, buckets } = pool.namespace.objects;
   const { name, owner = NO_OWNER, directory: where } = request;
   const creator = request.owner === undefined ? defaultOwner() : userNamed(accounts, owner);
@@ -72,7 +82,7 @@ function newBypass({ objectLock, defaultRetention, bypass }: VersioningRequest, 
   });
 }
 
-async function setBucket(access: AccessContext, { name, owner, versioning, ...change }: Request<'bucket-set'>): Promise<Bucket> {
+async function setBucket(access: AccessContext, { name, owner, versioning, ...change }: Parsed<typeof setFields>): Promise<Bucket> {
   const { accounts, buckets } = access.store;
   const { settingsFor } = await bucketAccess();
   let bucket = bucketNamed(access.store, name);
@@ -88,29 +98,17 @@ async function setBucket(access: AccessContext, { name, owner, versioning, ...ch
   return bucketNamed(access.store, name);
 }
 
-/** Resolves a path from the root of the pool. It follows no symbolic links, because their targets may be paths of the machine. */
-async function directoryAt({ namespace: { metadataStore } }: Pool, path: string): Promise<number> {
-  let ino = ROOT_INO;
-  for (const name of path.split('/').filter((part) => part !== '' && part !== '.')) {
-    const found = await metadataStore.dirent(ino, Buffer.from(name).toString('latin1'));
-    const row = found && (await metadataStore.inode(found.ino));
-    if (row === undefined)
-      throw new OperatingError('ENOENT', 'the pool has no such directory', {
-        path,
-        hint: "Give a path in the pool's mount, or a path from the root of the pool.",
-      });
-    if (!isDirectory(row.mode)) throw new OperatingError('ENOTDIR', `"${name}" is not a directory`, { path });
-    ino = row.ino;
-  }
-  return ino;
+async function directoryAt(pool: Pool, path: string): Promise<number> {
+  const { ino, isDirectory } = await lookUp(pool, path, 'directory');
+  if (isDirectory) return ino;
+  throw new OperatingError('ENOTDIR', `"${posix.basename(path)}" is not a directory`, { path });
 }
 
-async function deleteBucket(pool: Pool, access: AccessContext, { name, keepFiles }: Request<'bucket-delete'>): Promise<BucketReport> {
-  const { buckets } = pool.namespace.objects;
-  const bucket = bucketNamed(pool.namespace.objects, name);
-  const report = await bucketReport(pool, access, bucket);
+async function deleteBucket(host: Host, name: string, keepFiles: boolean): Promise<BucketReport> {
+  const bucket = bucketNamed(host.store, name);
+  const report = await bucketReport(host, bucket);
   try {
-    await buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
+    await host.store.buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
   } catch (error) {
     if (!(error instanceof ObjectError) || error.reason !== 'BucketNotEmpty') throw error;
     const versions = bucket.versioning === undefined ? '' : ' Old versions and delete markers must be deleted in either case.';
@@ -127,20 +125,21 @@ function lockReport(bucket: Bucket): BucketReport['object_lock'] {
   return { default_retention: retention, bypass: bypassOf(bucket) };
 }
 
-async function bucketReport(pool: Pool, access: AccessContext, bucket: Bucket): Promise<BucketReport> {
-  return must((await bucketReports(pool, access, [bucket]))[0], 'each bucket has a report');
+async function bucketReport(host: Host, bucket: Bucket): Promise<BucketReport> {
+  return must((await bucketReports(host, [bucket]))[0], 'each bucket has a report');
 }
 
-async function bucketReports({ index }: Pool, access: AccessContext, buckets: readonly Bucket[]): Promise<BucketReport[]> {
+async function bucketReports(host: Host, buckets: readonly Bucket[]): Promise<BucketReport[]> {
   const directories = buckets.map(({ directory }) => directory);
-  const paths = await directoryPaths(index, systemClock, directories);
-  const exposures = await (await bucketAccess()).exposures(access, buckets);
+  const paths = await directoryPaths(host.pool.index, host.clock, directories);
+  const exposures = await (await bucketAccess()).exposures(host, buckets);
   return buckets.map((bucket) => {
     const { name, directory, owner, madeDirectory, files, createdSeconds, versioning = null } = bucket;
     const path = paths.get(directory);
     return {
       bucket: name,
-      path: path === undefined ? null : `/${Buffer.from(path, 'latin1').toString('utf8')}`,
+      partition: host.cluster?.partition,
+      path: path === undefined ? null : `/${toText(path)}`,
       owner: owner === NO_OWNER ? null : owner,
       published: !madeDirectory,
       uid: files?.uid ?? null,
@@ -152,3 +151,79 @@ async function bucketReports({ index }: Pool, access: AccessContext, buckets: re
     };
   });
 }
+
+const byName = { bucket: nameOf };
+
+export const bucketOperations = [
+  operation({
+    name: 'bucket-create',
+    summary: 'Create a bucket, or publish an existing directory as one',
+    access: 'console',
+    changes: true,
+    request: createFields,
+    answer: bucketReportSchema,
+    // A directory means something only in the partition that was asked.
+    route: { bucket: ({ name, directory }) => (directory === undefined ? name : undefined), creates: true },
+    audit: { fields: ['name', 'directory', 'owner', 'uid', 'gid', 'versioning'] },
+    run: async (host, request) => bucketReport(host, await createBucket(host.pool, request)),
+  }),
+  operation({
+    name: 'bucket-list',
+    summary: 'List the buckets',
+    access: 'console',
+    changes: false,
+    request: pageFields,
+    answer: pageSchema(bucketReportSchema),
+    route: {
+      merge(pages, { after }) {
+        const { items, next } = pageOf(
+          pages.flatMap((page) => page.items),
+          ({ bucket }) => bucket,
+          after,
+          (report) => report,
+        );
+        return { items, next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null) };
+      },
+    },
+    async run(host, { after }) {
+      const { items, next } = pageOf(host.store.buckets.all(), nameOf, after, (bucket) => bucket);
+      return { items: await bucketReports(host, items), next };
+    },
+  }),
+  operation({
+    name: 'bucket-show',
+    summary: "Show a bucket's policy, ACL, ownership, Block Public Access and uploads",
+    access: 'console',
+    changes: false,
+    request: { name: text },
+    answer: v.object({ ...bucketReportSchema.entries, ...bucketAccessReportSchema.entries, uploads: v.optional(uploadsSummarySchema) }),
+    route: byName,
+    async run(host, { name }) {
+      const bucket = bucketNamed(host.store, name);
+      const uploads = summariseUploads([(await host.store.uploads.totals()).get(bucket.directory)]);
+      return { ...(await bucketReport(host, bucket)), ...(await bucketAccess()).accessReport(host, bucket), uploads };
+    },
+  }),
+  operation({
+    name: 'bucket-set',
+    summary: 'Change a bucket; omitted fields keep their values',
+    access: 'console',
+    changes: true,
+    request: setFields,
+    answer: bucketReportSchema,
+    route: byName,
+    audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private'] },
+    run: async (host, request) => bucketReport(host, await setBucket(host, request)),
+  }),
+  operation({
+    name: 'bucket-delete',
+    summary: 'Remove a bucket; no file is deleted',
+    access: 'console',
+    changes: true,
+    request: { name: text, keepFiles: about('Keeps the directory, which then need not be empty.', v.optional(flag, false)) },
+    answer: bucketReportSchema,
+    route: byName,
+    audit: { fields: ['name', 'keepFiles'] },
+    run: (host, { name, keepFiles }) => deleteBucket(host, name, keepFiles),
+  }),
+];

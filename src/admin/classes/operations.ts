@@ -1,17 +1,50 @@
-/** Handles the requests of `ostraka class` and `ostraka disk group`. */
+/** The operations on storage classes and groups of disks. */
+import * as v from 'valibot';
+import { flag, about, texts, type Infer, text, count, integer } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
+import { COMPRESSION_LEVEL_MAX } from '../../base/values/compression.js';
 import { movesToClass } from '../../frontend/s3/api/lifecycle.js';
 import { classOf } from '../../index/schema/class-rows.js';
+import { classDescriptionSchema } from '../../monitoring/api/class-report.js';
+import { describeClass, indexSurvives } from '../../monitoring/status/class-status.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { STANDARD_CLASS } from '../../namespace/api/object-store.js';
 import { queuedConversion } from '../../namespace/transactions/class-watch.js';
-import type { ClassChange, ClassRequest, GroupChange, PathClass } from '../../monitoring/api/class-report.js';
 import { checkDefinition, parseGroup } from '../../pool/members/class-disks.js';
-import { findMember, type MembershipChanger } from '../../pool/members/membership-changer.js';
 import type { Pool } from '../../pool/pool.js';
-import { describeClass, indexSurvives } from '../../monitoring/status/class-status.js';
+import { memberNamed, membersOf } from '../api/members.js';
+import { type Parsed, operation, nothing, never } from '../api/operation.js';
+import { placeFields, findPlace } from '../api/paths.js';
+
+export const classChangeSchema = v.object({
+  ...classDescriptionSchema.entries,
+  created: flag,
+  converting: about('Whether a conversion is under way or waiting.', flag),
+  warnings: texts,
+});
+export type ClassChange = Infer<typeof classChangeSchema>;
+
+export const groupChangeSchema = v.object({ group: v.nullable(text), disks: v.array(count), converting: flag });
+export type GroupChange = Infer<typeof groupChangeSchema>;
+
+export const pathClassSchema = v.object({
+  class: classDescriptionSchema,
+  converting: about('For a file: whether it awaits conversion. For a directory: whether anything in the pool does.', flag),
+  applying: about('Some change of class has not reached all of its files yet.', flag),
+  visited: about('The inodes that changes of class have visited since the pool was opened.', count),
+});
+export type PathClass = Infer<typeof pathClassSchema>;
+
+const defineFields = {
+  name: text,
+  code: about('K+M. An omitted field is unchanged, or has its default in a new class.', v.optional(text)),
+  compression: about('The zstd level, or 0 for none.', v.optional(integer(0, COMPRESSION_LEVEL_MAX))),
+  disks: about('A group of disks, or an empty text for all disks.', v.optional(text)),
+};
+
+const WHAT = 'storage classes cannot be changed';
 
 /** Returns a name as S3 spells it. @throws OperatingError EINVAL */
 function parseClassName(text: string): string {
@@ -29,38 +62,8 @@ function refuseIfRulesName({ namespace }: Pool, name: string): void {
     });
 }
 
-export async function handleClassRequest(pool: Pool, request: ClassRequest): Promise<unknown> {
-  const { members, namespace } = pool;
-  if (request.verb === 'class-show') return show(pool, request.ino);
-  if (members === undefined)
-    throw new OperatingError('EROFS', 'storage classes cannot be changed while the pool is read-only', {
-      hint: pool.readOnlyReason ?? 'It was mounted read-only.',
-    });
-  switch (request.verb) {
-    case 'class-define':
-      return define(pool, members, request);
-    case 'class-remove':
-      refuseIfRulesName(pool, parseClassName(request.name));
-      await pool.services?.renewal.releaseNow();
-      await namespace.classes.remove(parseClassName(request.name));
-      return {};
-    case 'class-set':
-      await namespace.classes.set(request.ino, parseClassName(request.name));
-      await startConversion(pool);
-      return show(pool, request.ino);
-    case 'class-search':
-      await namespace.classes.search();
-      return {};
-    case 'class-group':
-      return regroup(pool, members, request);
-  }
-}
-
-async function define(
-  pool: Pool,
-  members: MembershipChanger,
-  request: Extract<ClassRequest, { verb: 'class-define' }>,
-): Promise<ClassChange> {
+async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise<ClassChange> {
+  const members = membersOf(pool, WHAT);
   const { classes } = pool.namespace;
   const name = parseClassName(request.name);
   const { row, created } = await members.exclusively(async () => {
@@ -86,14 +89,10 @@ async function define(
   return { ...describeClass(pool, row), created, converting: await startConversion(pool), warnings };
 }
 
-async function regroup(
-  pool: Pool,
-  members: MembershipChanger,
-  request: Extract<ClassRequest, { verb: 'class-group' }>,
-): Promise<GroupChange> {
-  const { diskSet } = pool;
+async function regroup(pool: Pool, request: { readonly group: string; readonly disks: readonly string[] }): Promise<GroupChange> {
+  const members = membersOf(pool, WHAT);
   const group = parseGroup(request.group);
-  const found = request.disks.map((text) => findMember(diskSet.membership, text, (number) => diskSet.disk(number)?.directory).number);
+  const found = request.disks.map((name) => memberNamed(pool, name).number);
   const disks = [...new Set(found)];
   await members.regroup(disks, group);
   // Shards that had no disk in their group may have one now.
@@ -120,3 +119,81 @@ async function show(pool: Pool, ino: number): Promise<PathClass> {
     visited: classes.visited,
   };
 }
+
+export const classOperations = [
+  operation({
+    name: 'class-define',
+    summary: 'Create or change a storage class',
+    access: 'token',
+    changes: true,
+    request: defineFields,
+    answer: classChangeSchema,
+    audit: { fields: ['name', 'code', 'compression', 'disks'] },
+    run: ({ pool }, request) => define(pool, request),
+  }),
+  operation({
+    name: 'class-remove',
+    summary: 'Remove a storage class that is not in use',
+    access: 'token',
+    changes: true,
+    request: { name: text },
+    answer: nothing,
+    audit: { fields: ['name'] },
+    async run({ pool }, { name }) {
+      membersOf(pool, WHAT);
+      refuseIfRulesName(pool, parseClassName(name));
+      await pool.services?.renewal.releaseNow();
+      await pool.namespace.classes.remove(parseClassName(name));
+      return {};
+    },
+  }),
+  operation({
+    name: 'class-set',
+    summary: 'Give a file or a tree a storage class',
+    access: 'token',
+    changes: true,
+    request: { ...placeFields, name: text },
+    answer: pathClassSchema,
+    audit: { fields: ['path', 'ino', 'name'] },
+    async run({ pool }, request) {
+      membersOf(pool, WHAT);
+      const { ino } = await findPlace(pool, request);
+      await pool.namespace.classes.set(ino, parseClassName(request.name));
+      await startConversion(pool);
+      return show(pool, ino);
+    },
+  }),
+  operation({
+    name: 'class-show',
+    summary: 'Show the storage class of a file or directory',
+    access: 'console',
+    changes: false,
+    request: placeFields,
+    answer: pathClassSchema,
+    run: async ({ pool }, place) => show(pool, (await findPlace(pool, place)).ino),
+  }),
+  operation({
+    name: 'class-search',
+    summary: 'Begin a search of the pool for data that does not match its class',
+    access: 'token',
+    changes: true,
+    request: {},
+    answer: nothing,
+    audit: { when: never },
+    async run({ pool }) {
+      membersOf(pool, WHAT);
+      await pool.namespace.classes.search();
+      return {};
+    },
+  }),
+  operation({
+    name: 'class-group',
+    summary: 'Put disks into a group, or with an empty name into none',
+    access: 'token',
+    changes: true,
+    request: { group: text, disks: texts },
+    answer: groupChangeSchema,
+    audit: { fields: ['group', 'disks'], as: () => 'disk-group' },
+    run: ({ pool }, request) => regroup(pool, request),
+  }),
+];

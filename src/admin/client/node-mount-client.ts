@@ -1,4 +1,4 @@
-/** Reaches the process that serves a partition's mount on this node (../node/node-mount.ts). */
+/** Reaches the process that serves a partition's mount on this node (node/node-mount.ts). */
 import { systemClock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
@@ -26,7 +26,7 @@ export async function nodeMountpoint(folders: Folders, pool: string, verb: 'stat
   const client = await reachNodeMount(folders, pool);
   const late = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client?.close());
   try {
-    const answer = client?.request({ verb }) as Promise<{ readonly mountpoint: string | null }> | undefined;
+    const answer = client?.request({ verb });
     return (await (verb === 'status' ? answer?.catch(ignoreFailure) : answer))?.mountpoint ?? null;
   } finally {
     late();

@@ -6,12 +6,13 @@ import { readFile } from 'node:fs/promises';
 import { systemClock } from '../../base/async/clock.js';
 import { describeProcess } from '../../base/describe-process.js';
 import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
-import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
-import { reachDaemon, type ControlClient } from '../socket/control-client.js';
 import { nodeNotRunning } from '../../config/cluster-settings.js';
 import type { Folders } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
+import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
+import type { Client } from '../operations.js';
+import { reachDaemon } from '../socket/control-client.js';
 
 const EXIT_POLL_MS = 20;
 /** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
@@ -24,8 +25,8 @@ export async function poolStatus(folders: Folders, definition: PoolDefinition): 
 }
 
 /** Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or warnings. */
-export async function requestStatus(client: ControlClient): Promise<StatusReport> {
-  const report = (await client.request({ verb: 'status' })) as Omit<StatusReport, 'problems' | 'warnings'> & Partial<StatusReport>;
+export async function requestStatus(client: Client): Promise<StatusReport> {
+  const report = await client.request({ verb: 'status' });
   return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [], encrypted: report.encrypted ?? false };
 }
 

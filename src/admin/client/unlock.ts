@@ -4,13 +4,13 @@ import { newestAuthentic, openSlot } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
 import { OperatingError } from '../../base/errors.js';
-import { isEncrypted, type Superblock } from '../../disk/identity/superblock.js';
-import { placeOpener } from '../../disk/places.js';
 import { refuseDestroyed } from '../../config/destroy-record.js';
 import type { Folders } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
-import { PlannedOutages } from '../../pool/members/planned-outages.js';
+import { isEncrypted, type Superblock } from '../../disk/identity/superblock.js';
+import { placeOpener } from '../../disk/places.js';
 import { notEncrypted } from '../../pool/key-check.js';
+import { PlannedOutages } from '../../pool/members/planned-outages.js';
 import { findOwnPool } from '../../pool/pool-disks.js';
 
 /** The most slots that are tried: those in force, and as many from older or damaged lists. */

@@ -1,54 +1,49 @@
-/** Handles `ostraka disk offline` and `disk online`. ../members/planned-outages.ts keeps the disks offline. */
+/** Takes a disk offline for planned work, and brings it back. pool/members/planned-outages.ts keeps the disks offline. */
 import { readdir, readlink, realpath } from 'node:fs/promises';
+import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
+import { flag, about, text, texts, type Infer } from '../../base/data/schemas.js';
 import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { takesWrites, type SetMember } from '../../disk/disk-set.js';
-import type { Member } from '../../disk/identity/membership.js';
 import { blobsThatNeed } from '../../durability/survey/disk-use.js';
-import { votersOf } from '../../quorum/change-membership.js';
-import type { ControlRequest } from '../control-protocol.js';
+import { diskReportSchema } from '../../monitoring/api/status-report.js';
 import { usesDisk } from '../../pool/members/class-disks.js';
-import { findMember } from '../../pool/members/membership-changer.js';
 import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
 import type { Pool } from '../../pool/pool.js';
-import { probeDisksNow } from './operations.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import type { Host } from '../api/host.js';
+import { memberNamed, probeDisksNow, membersOf } from '../api/members.js';
 
 /** How long to wait for the calls in flight on a disk to end, and for its files to be closed. A stalled call fails within this time. */
 const CLOSE_LIMIT_MS = 35_000;
 const CLOSE_POLL_MS = 20;
 
-/** The state of a disk after `disk offline` or `disk online`. */
-export interface OutageAnswer {
-  readonly disk: Pick<Member, 'number' | 'id' | 'role' | 'voter'> & {
-    readonly path: string;
-    readonly present: boolean;
-    readonly taken_offline: boolean;
-    /** Why the disk is not present. */
-    readonly reason: string | null;
-  };
-  /** False if the disk had been taken offline already or, for `disk online`, had not been. */
-  readonly changed: boolean;
-  /** Whether this daemon can run heal, which a read-only one cannot. */
-  readonly heals: boolean;
-  readonly warnings: readonly string[];
-}
+export const diskFields = v.pick(diskReportSchema, ['number', 'id', 'role', 'voter', 'path']).entries;
 
-/** @throws OperatingError EBUSY if the pool needs the disk; EROFS for 'offline' while the pool is read-only */
-export async function handleOutageRequest(
-  pool: Pool,
-  request: Extract<ControlRequest, { verb: 'offline' | 'online' }>,
-): Promise<OutageAnswer> {
+export const outageAnswerSchema = v.object({
+  disk: v.object({ ...diskFields, present: flag, taken_offline: flag, reason: about('Why it is not present.', v.nullable(text)) }),
+  changed: about('False if the disk was in that state already.', flag),
+  heals: about('Whether this daemon can run heal, which a read-only one cannot.', flag),
+  warnings: texts,
+});
+export type OutageAnswer = Infer<typeof outageAnswerSchema>;
+
+/** @throws OperatingError EBUSY if the pool needs the disk; EROFS if it is to go offline while the pool is read-only */
+export async function changeOutage(host: Host, name: string, offline: boolean): Promise<OutageAnswer> {
+  const { pool } = host;
   const { diskSet } = pool;
   if (pool.log.external !== undefined)
     throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
       hint: 'Stop or start the store itself. The cluster works without it, and heals it when it returns.',
     });
   const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
-  const { number, id, role, voter, directory } = findMember(diskSet.membership, request.disk, (each) => diskSet.disk(each)?.directory);
+  const { number, id, role, voter, directory } = memberNamed(pool, name);
   const before = { path: diskSet.disk(number)?.directory ?? directory, offline: outages.has(id) };
-  const warnings = request.verb === 'offline' ? await takeOffline(pool, outages, number) : await bringOnline(pool, outages, id);
+  const warnings = offline ? await takeOffline(host, outages, number) : [];
+  // The background services start heal when the disk has returned.
+  if (!offline) await outages.remove(id).then(() => probeDisksNow(host));
   const { disk, reason } = setMember(pool, number);
   const state = { present: disk !== undefined, taken_offline: outages.has(id), reason: reason?.message ?? null };
   return {
@@ -65,14 +60,12 @@ function setMember({ diskSet }: Pool, number: number): SetMember {
   return found;
 }
 
-async function takeOffline(pool: Pool, outages: PlannedOutages, number: number): Promise<string[]> {
-  const { members, diskSet } = pool;
+async function takeOffline(host: Host, outages: PlannedOutages, number: number): Promise<string[]> {
+  const { pool } = host;
+  const { diskSet } = pool;
   if (outages.has(setMember(pool, number).member.id)) return [];
-  if (members === undefined)
-    throw new OperatingError('EROFS', 'a disk cannot be taken offline while the pool is read-only', {
-      hint: pool.readOnlyReason ?? 'It was mounted read-only. Unmount it first.',
-    });
-  await probeDisksNow(pool);
+  const members = membersOf(pool, 'a disk cannot be taken offline', 'It was mounted read-only. Unmount it first.');
+  await probeDisksNow(host);
   const open = diskSet.disk(number)?.directory;
   const realPath = open === undefined ? undefined : await realpath(open).catch(ignoreFailure);
   await members.exclusively(async () => {
@@ -86,7 +79,7 @@ async function takeOffline(pool: Pool, outages: PlannedOutages, number: number):
     diskSet.reportFailure(number, takenOffline(directory));
   });
   // This ends an attempt to open the disk that was already running.
-  await probeDisksNow(pool);
+  await probeDisksNow(host);
   const closed = realPath === undefined || (await becomesUnused(realPath));
   const exposed = classesOn(pool, number).filter(({ k, left }) => left <= k);
   return [
@@ -168,11 +161,4 @@ async function becomesUnused(directory: string): Promise<boolean> {
     if (!used) return true;
   }
   return false;
-}
-
-async function bringOnline(pool: Pool, outages: PlannedOutages, id: Member['id']): Promise<string[]> {
-  await outages.remove(id);
-  // The background services start heal when the disk has returned.
-  await probeDisksNow(pool);
-  return [];
 }

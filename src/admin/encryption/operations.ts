@@ -1,21 +1,52 @@
-/** Answers the requests of `ostraka encryption`. */
-import type { KeySlot, KeySlotList } from '../../base/crypto/key-slot-format.js';
-import { OperatingError } from '../../base/errors.js';
-import type { EncryptionRequest, SlotChangeAnswer } from './encryption-protocol.js';
+/** The operations on key slots. They carry only wrapped keys: the command derives keys from passphrases, not the daemon. */
+import * as v from 'valibot';
+import { type KeySlot, keySlotListSchema, macSchema } from '../../base/crypto/key-slot-format.js';
+import { about, type Infer, count, texts } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import type { PoolKeySlots } from '../../disk/pool-key-slots.js';
 import type { Pool } from '../../pool/pool.js';
+import { operation } from '../api/operation.js';
 
 function numbersOnlyIn(slots: readonly KeySlot[], others: readonly KeySlot[]): number[] {
   return slots.filter(({ wrapped }) => !others.some((other) => other.wrapped === wrapped)).map(({ number }) => number);
 }
 
-export async function handleEncryptionRequest({ keySlots }: Pool, request: EncryptionRequest): Promise<KeySlotList | SlotChangeAnswer> {
-  if (keySlots === undefined) throw new OperatingError('EINVAL', 'the pool is not encrypted');
-  const before = keySlots.list;
-  if (request.verb === 'encryption-slots') return before;
-  const outdated = await keySlots.change(request);
-  return {
-    added_slots: numbersOnlyIn(request.slots, before.slots),
-    removed_slots: numbersOnlyIn(before.slots, request.slots),
-    outdated_disks: outdated.map(({ directory }) => directory),
-  };
-}
+const slotsOf = ({ keySlots }: Pool): PoolKeySlots => keySlots ?? refuse('EINVAL', 'the pool is not encrypted');
+
+const { lastNumber, slots } = keySlotListSchema.entries;
+const action = about('It is for the audit log.', v.picklist(['add-key', 'remove-key', 'change-passphrase', 'replace-recovery-key']));
+export type SlotAction = Infer<typeof action>;
+
+export const encryptionOperations = [
+  operation({
+    name: 'encryption-slots',
+    summary: 'Show the key slots in force',
+    access: 'named',
+    changes: false,
+    request: {},
+    answer: keySlotListSchema,
+    run: ({ pool }) => slotsOf(pool).list,
+  }),
+  operation({
+    name: 'encryption-change',
+    summary: 'Replace the key slots, with a proof that the caller has the master key',
+    access: 'named',
+    changes: true,
+    request: { action, base: macSchema, lastNumber, slots, proof: macSchema },
+    answer: v.object({
+      added_slots: v.array(count),
+      removed_slots: v.array(count),
+      outdated_disks: about('The directories of the members that did not get the change.', texts),
+    }),
+    audit: { answer: ['added_slots', 'removed_slots'], as: (request) => `encryption-${request.action}` },
+    async run({ pool }, request) {
+      const before = slotsOf(pool).list.slots;
+      const outdated = await slotsOf(pool).change(request);
+      return {
+        added_slots: numbersOnlyIn(request.slots, before),
+        removed_slots: numbersOnlyIn(before, request.slots),
+        outdated_disks: outdated.map(({ directory }) => directory),
+      };
+    },
+  }),
+];

@@ -1,42 +1,41 @@
 /** Reports where a file's data is stored: in pages for `ostraka where`, and as the values of the `user.ostraka.*` extended attributes. */
+import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
-import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
+import { count, about, text, flag, type Infer, integer } from '../../base/data/schemas.js';
+import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { isRegular } from '../../namespace/api/modes.js';
-import { isCompressed } from '../../storage/codec/layout.js';
 import type { Pool } from '../../pool/pool.js';
+import { isCompressed } from '../../storage/codec/layout.js';
+import { operation } from '../api/operation.js';
+import { placeFields, findPlace } from '../api/paths.js';
 
 /** One blob of a file, as `ostraka where --json` prints it. */
-export interface BlobPlace {
-  readonly blob: number;
-  /** K+M */
-  readonly code: string;
-  /** The storage class under which it was stored. Older daemons omit this. */
-  readonly class?: string;
-  /** The number of the file's bytes in this blob. */
-  readonly file_bytes: number;
-  /** This field and the next two describe the entire blob, which may hold other files too. Older daemons omit them. */
-  readonly compressed?: boolean;
-  readonly content_bytes?: number;
-  /** Without parity. */
-  readonly stored_bytes?: number;
+export const blobPlaceSchema = v.object({
+  blob: count,
+  code: about('K+M', text),
+  class: about('The storage class under which it was stored.', v.optional(text)),
+  file_bytes: about("The number of the file's bytes in this blob.", count),
+  compressed: about('This field and the next two describe the entire blob, which may hold other files too.', v.optional(flag)),
+  content_bytes: v.optional(count),
+  stored_bytes: about('Without parity.', v.optional(count)),
   /** The disk number of each shard, the K data shards first. Null means that the shard is missing and waits to be rebuilt. */
-  readonly shards: readonly (number | null)[];
-}
+  shards: v.array(v.nullable(count)),
+});
+export type BlobPlace = Infer<typeof blobPlaceSchema>;
 
-export interface WhereAnswer {
-  /** The file's storage class. Older daemons omit this. */
-  readonly class?: string | undefined;
-  readonly size: number;
-  readonly pending_bytes: number;
-  readonly extents: number;
-  readonly inline_bytes: number;
-  readonly blobs: readonly BlobPlace[];
-  readonly disks: readonly { readonly number: number; readonly path: string }[];
-  /** The value of `from` for the next page, or null after the last page. */
-  readonly next: number | null;
-}
+export const whereAnswerSchema = v.object({
+  class: about("The file's storage class.", v.optional(text)),
+  size: count,
+  pending_bytes: count,
+  extents: count,
+  inline_bytes: count,
+  blobs: v.array(blobPlaceSchema),
+  disks: v.array(v.object({ number: count, path: text })),
+  next: about('The value of `from` for the next page, or null after the last page.', v.nullable(count)),
+});
+export type WhereAnswer = Infer<typeof whereAnswerSchema>;
 
 function codeOf({ k, m }: Location): string {
   return `${k}+${m}`;
@@ -111,3 +110,13 @@ export async function describeInode(pool: Pool, ino: number, name: string): Prom
   };
   return values[wanted]();
 }
+
+export const whereOperation = operation({
+  name: 'where',
+  summary: 'Show the blobs of a file, and the disk of each shard',
+  access: 'console',
+  changes: false,
+  request: { ...placeFields, from: about('The `next` of the previous page.', v.optional(integer(0), 0)) },
+  answer: whereAnswerSchema,
+  run: async ({ pool }, request) => whereIs(pool, (await findPlace(pool, request)).ino, request.from),
+});

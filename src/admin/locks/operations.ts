@@ -1,48 +1,35 @@
-/** Handles the requests of `ostraka lock`. */
+/** The operations on the locks of files and trees. */
+import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
+import { flag, about, text, type Infer, integer, count } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { NO_DIRECTORY, NO_END } from '../../index/schema/lock-rows.js';
 import { lockOf, protectionOf, toMs } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import type { LockStep } from '../../namespace/locks/locker.js';
 import { lockedBelowUntilMs } from '../../namespace/transactions/locked-entries.js';
-import type { ControlRequest } from '../control-protocol.js';
 import type { Pool } from '../../pool/pool.js';
-
-type LockRequest = Extract<ControlRequest, { verb: `lock-${string}` }>;
+import { type Steps, operation } from '../api/operation.js';
+import { placeFields, findPlace } from '../api/paths.js';
+import { SECONDS_MAX } from '../limits.js';
 
 /** The locks that are in force below a directory, or in a pool. */
-export interface LocksBelow {
-  readonly holds_locks: boolean;
-  /** When the last of them ends. It is null if there are none, or if one has no end. */
-  readonly holds_locks_until: string | null;
-}
+export const locksBelowSchema = v.object({
+  holds_locks: flag,
+  holds_locks_until: about('When the last of them ends. It is null if there are none, or if one has no end.', v.nullable(text)),
+});
+export type LocksBelow = Infer<typeof locksBelowSchema>;
 
 /** A lock as `ostraka lock --json` prints it. */
-export interface LockReport extends LocksBelow {
-  /** True if the file or directory itself cannot be removed now. */
-  readonly locked: boolean;
+export const lockReportSchema = v.object({
+  ...locksBelowSchema.entries,
+  locked: about('True if the file or directory itself cannot be removed now.', flag),
   /** It is still shown after its end. */
-  readonly retention: { readonly mode: 'governance' | 'compliance'; readonly until: string } | null;
-  readonly legal_hold: boolean;
-  readonly immutable: boolean;
-  readonly append_only: boolean;
-}
-
-/** @throws OperatingError EPERM, ESTALE, ENOSPC, EROFS */
-export async function handleLockRequest(pool: Pool, request: LockRequest): Promise<LockStep | LockReport | LocksBelow> {
-  const { locker } = pool.namespace;
-  switch (request.verb) {
-    case 'lock-set':
-      return locker.set(request.ino, request.name, request.lock);
-    case 'lock-tree':
-      return locker.continueTree(request.cursor, request.lock);
-    case 'lock-show':
-      return report(pool, request.ino);
-    case 'lock-pool':
-      return locksBelow(await lockedBelowUntilMs(pool.index, NO_DIRECTORY));
-  }
-}
+  retention: v.nullable(v.object({ mode: v.picklist(['governance', 'compliance']), until: text })),
+  legal_hold: flag,
+  immutable: flag,
+  append_only: flag,
+});
+export type LockReport = Infer<typeof lockReportSchema>;
 
 async function report({ namespace }: Pool, ino: number): Promise<LockReport> {
   const row = await namespace.metadataStore.inode(ino);
@@ -62,3 +49,79 @@ function locksBelow(untilMs: number): LocksBelow {
   const holds = untilMs > toMs(systemClock.now());
   return { holds_locks: holds, holds_locks_until: holds && untilMs !== NO_END ? new Date(untilMs).toISOString() : null };
 }
+
+const lockSchema = v.strictObject({
+  retention: about(
+    'Null removes the retention. `untilMs` is in milliseconds since 1970.',
+    v.nullish(v.strictObject({ mode: v.picklist(['governance', 'compliance']), untilMs: integer(1, SECONDS_MAX * 1000 + 999) })),
+  ),
+  legalHold: v.optional(flag),
+  bypassGovernance: v.optional(flag),
+});
+const cursor = v.array(v.tuple([integer(1), integer(0)]));
+const stepSchema = v.object({
+  changed: count,
+  unchanged: about('The inodes that already had this lock, or a stricter one.', count),
+  refused: about('The inodes whose retention forbids the change. `refusal` is the reason for the first.', count),
+  refusal: v.optional(text),
+  found: about('The entries in the directories that were reached.', count),
+  cursor: about('It is empty after the last step.', cursor),
+});
+
+const steps: Steps<{ readonly lock: Infer<typeof lockSchema> }, Infer<typeof stepSchema>> = {
+  verb: 'lock-tree',
+  next: (step, { lock }) => (step.cursor.length === 0 ? undefined : { cursor: step.cursor, lock }),
+  join: (a, b) => ({
+    ...{ changed: a.changed + b.changed, unchanged: a.unchanged + b.unchanged, refused: a.refused + b.refused },
+    ...{ refusal: a.refusal ?? b.refusal, found: a.found + b.found, cursor: b.cursor },
+  }),
+};
+const changing = { access: 'token', changes: true, answer: stepSchema, steps } as const;
+const COUNTS = ['changed', 'unchanged', 'refused'] as const;
+
+export const lockOperations = [
+  operation({
+    name: 'lock-set',
+    summary: 'Change the retention or the legal hold of a file or a tree',
+    ...changing,
+    request: {
+      ...placeFields,
+      name: about(
+        'With `ino`: its name, with one character for each byte.',
+        v.optional(v.strictObject({ parent: integer(1), name: text })),
+      ),
+      lock: lockSchema,
+    },
+    audit: { fields: ['path', 'ino', 'lock'], answer: COUNTS },
+    async run({ pool }, request) {
+      const { ino, name = request.name } = await findPlace(pool, request);
+      return pool.namespace.locker.set(ino, name, request.lock);
+    },
+  }),
+  operation({
+    name: 'lock-tree',
+    summary: 'Take the next step of lock-set',
+    ...changing,
+    request: { cursor, lock: lockSchema },
+    audit: { fields: ['lock'], answer: COUNTS },
+    run: ({ pool }, request) => pool.namespace.locker.continueTree(request.cursor, request.lock),
+  }),
+  operation({
+    name: 'lock-show',
+    summary: 'Show the lock of a file or directory',
+    access: 'console',
+    changes: false,
+    request: placeFields,
+    answer: lockReportSchema,
+    run: async ({ pool }, place) => report(pool, (await findPlace(pool, place)).ino),
+  }),
+  operation({
+    name: 'lock-pool',
+    summary: 'Say whether any file or version in the pool is locked',
+    access: 'token',
+    changes: false,
+    request: {},
+    answer: locksBelowSchema,
+    run: async ({ pool }) => locksBelow(await lockedBelowUntilMs(pool.index, NO_DIRECTORY)),
+  }),
+];

@@ -1,4 +1,4 @@
-/** Handles the requests of `ostraka lost`, which lists the files that have lost data, puts their data back, or gives it up. */
+/** Lists the files that have lost data, puts their data back, or gives it up. It is loaded on demand. */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -11,41 +11,34 @@ import { classOf } from '../../index/schema/class-rows.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 import type { Piece } from '../../namespace/content/lost-extents.js';
-import { LOST_FILES_MAX, type ControlRequest } from '../control-protocol.js';
 import { pathInSnapshot } from '../../pool/jobs/blob-paths.js';
 import { pathsByInode } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
-import { putBack, type PutBack } from './put-back.js';
+import { LOST_FILES_MAX } from '../limits.js';
+import { putBack } from './put-back.js';
+import type { LostList, PutBack, ListedLoss } from './reports.js';
 
-type LostRequest = Extract<ControlRequest, { verb: `lost-${string}` }>;
-
-export interface ListedLoss extends FileId {
-  /** Relative to the mount point, with one character for each byte; null if the file has no name. */
-  readonly path: string | null;
-  /** The length of its extents in lost blobs, of which parts may still be readable. */
-  readonly bytes: number;
+export async function listLost(pool: Pool, givenUp: boolean): Promise<LostList> {
+  return list(pool, givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool));
 }
 
-export interface LostList {
-  readonly files: readonly ListedLoss[];
-  /** The list is cut off. */
-  readonly more: boolean;
+export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: boolean): Promise<PutBack> {
+  return changing(pool, async (open) => putBack(pool, await open(id), copy, unverified));
 }
 
-export interface GivenUp {
-  readonly bytes: number;
+export function giveUpFiles(pool: Pool, ids: readonly FileId[]): Promise<{ readonly bytes: number }> {
+  return changing(pool, async (open) => {
+    const total = { extents: 0, bytes: 0 };
+    for (const id of ids) await giveUp(pool, await open(id), total);
+    return total.extents > 0 ? { bytes: total.bytes } : refuse('EALREADY', 'no lost data is left to give up');
+  });
 }
 
-export async function handleLostRequest(pool: Pool, request: LostRequest): Promise<LostList | PutBack | GivenUp> {
-  if (request.verb === 'lost-list') return list(pool, request.givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool));
+async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promise<LostFile>) => Promise<T>): Promise<T> {
   const { services } = pool;
   if (services === undefined) throw new OperatingError('EROFS', 'the pool is read-only', { hint: pool.readOnlyReason });
-  const open = (id: FileId): Promise<LostFile> => LostFile.open({ ...pool, clock: systemClock }, id);
   try {
-    if (request.verb === 'lost-put-back') return await putBack(pool, await open(request.file), request.copy, request.unverified);
-    const total = { extents: 0, bytes: 0 };
-    for (const id of request.files) await giveUp(pool, await open(id), total);
-    return total.extents > 0 ? { bytes: total.bytes } : refuse('EALREADY', 'no lost data is left to give up');
+    return await work((id) => LostFile.open({ ...pool, clock: systemClock }, id));
   } finally {
     await pool.index.durable();
     // The newest index backup refers to the lost blobs, and they count against the pool's health until it is replaced.

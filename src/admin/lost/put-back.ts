@@ -13,18 +13,12 @@ import { CHECKSUM_ALGORITHMS } from '../../frontend/s3/api/exchange.js';
 import { DigestSet, hexToBase64, prepare, type Algorithm } from '../../frontend/s3/hashing/digest-set.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { decodeObject, decodeObjectParts, hasCustomerKey, objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
-import { geometryOf, recordSeed } from '../../storage/format/record.js';
 import type { Pool } from '../../pool/pool.js';
+import { geometryOf, recordSeed } from '../../storage/format/record.js';
+import type { PutBack } from './reports.js';
 
 /** The copy is hashed in steps of this size, each of which takes the event loop a few milliseconds. */
 const HASH_BYTES = 1 * MiB;
-
-export interface PutBack {
-  /** The bytes that were lost and are back. */
-  readonly bytes: number;
-  /** What proves that these are the original bytes. It is empty if nothing does. */
-  readonly verified_by: readonly ('etag' | 'checksum' | 'shard-digests')[];
-}
 
 /** The copy, which must not change between its verification and its use. */
 class Copy {

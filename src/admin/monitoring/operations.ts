@@ -1,14 +1,19 @@
-/** Answers the request of `ostraka iostat`. It only reads counters, and causes no I/O itself. */
+/** The operations that report traffic, events, metrics and the audit log. */
+import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
-import type { Mount } from '../../frontend/api/mount.js';
-import type { TrafficSample } from '../../monitoring/api/traffic-report.js';
-import type { Pool } from '../../pool/pool.js';
+import { about, decimal, text, integer } from '../../base/data/schemas.js';
+import { auditSearchFields, auditPageSchema } from '../../monitoring/api/audit-page.js';
+import { EVENT_PAGE_MAX, eventReportSchema, alertTestSchema } from '../../monitoring/api/event-report.js';
+import { type TrafficSample, trafficSampleSchema, trafficHistorySchema } from '../../monitoring/api/traffic-report.js';
+import type { Host } from '../api/host.js';
+import { operation } from '../api/operation.js';
 
 /** A daemon opens one pool once. Its pid does not identify it, because a restart keeps the pid. */
 const session = newUuid(systemRandom);
 
-export function sampleTraffic({ diskSet, traffic }: Pool, mount: Mount | undefined): TrafficSample {
+/** It only reads counters, and causes no I/O itself. */
+function sampleTraffic({ pool: { diskSet, traffic }, mount }: Host): TrafficSample {
   return {
     session,
     elapsed_ms: traffic.elapsedMs,
@@ -22,3 +27,61 @@ export function sampleTraffic({ diskSet, traffic }: Pool, mount: Mount | undefin
     })),
   };
 }
+
+export const monitoringOperations = [
+  operation({
+    name: 'traffic',
+    summary: 'Read the I/O counters of the mount and the disks',
+    access: 'console',
+    changes: false,
+    request: {},
+    answer: trafficSampleSchema,
+    run: sampleTraffic,
+  }),
+  operation({
+    name: 'traffic-history',
+    summary: 'Show the rates of the front ends in the last ten minutes',
+    access: 'console',
+    changes: false,
+    request: { after: about('Seconds since 1970.', v.optional(decimal)) },
+    answer: trafficHistorySchema,
+    run: ({ metrics }, { after }) => metrics.history(after),
+  }),
+  operation({
+    name: 'metrics',
+    summary: "Return the text of a pool's metrics",
+    access: 'token',
+    changes: false,
+    request: {},
+    answer: text,
+    run: ({ metrics }) => metrics.text(),
+  }),
+  operation({
+    name: 'events',
+    summary: 'List the events that follow the id `after`, or without it the newest ones',
+    access: 'console',
+    changes: false,
+    request: { after: v.optional(integer(0)), limit: v.optional(integer(1, EVENT_PAGE_MAX)) },
+    answer: v.object({ items: about('The oldest comes first.', v.array(eventReportSchema)) }),
+    run: async ({ events }, { after, limit = EVENT_PAGE_MAX }) => ({ items: await events.events(after, limit) }),
+  }),
+  operation({
+    name: 'alert-test',
+    summary: 'Send a test message to one alert receiver, or to all',
+    access: 'token',
+    changes: true,
+    request: { id: v.optional(integer(1)) },
+    answer: v.array(alertTestSchema),
+    audit: { fields: ['id'] },
+    run: ({ events }, { id }) => events.test(id),
+  }),
+  operation({
+    name: 'audit-search',
+    summary: 'Search the audit log from its end',
+    access: 'console',
+    changes: false,
+    request: auditSearchFields,
+    answer: auditPageSchema,
+    run: ({ audit }, { filter, from }) => audit.search(filter, from),
+  }),
+];

@@ -1,67 +1,57 @@
 /** Snapshots as the control protocol and `--json` show them. Times are seconds since 1970. */
-import type { Omission, Snapshot } from '../../namespace/api/snapshots.js';
+import * as v from 'valibot';
+import { text, count, about, flag, type Infer, texts } from '../../base/data/schemas.js';
+import type { Snapshot } from '../../namespace/api/snapshots.js';
 
-export interface SnapshotReport {
-  readonly name: string;
-  readonly created_at: number;
-  /** Null unless a hold is in force. */
-  readonly held_until: number | null;
-  /** The schedule took it, and may delete it. */
-  readonly scheduled: boolean;
-}
+export const snapshotReportSchema = v.object({
+  name: text,
+  created_at: count,
+  held_until: about('Null unless a hold is in force.', v.nullable(count)),
+  scheduled: about('The schedule took it, and may delete it.', flag),
+});
+export type SnapshotReport = Infer<typeof snapshotReportSchema>;
 
-export interface ListedSnapshot extends SnapshotReport {
-  /** The file data that deleting only this snapshot would free. Null if it could not be counted. */
-  readonly freed_bytes: number | null;
-}
+export const listedSnapshotSchema = v.object({
+  ...snapshotReportSchema.entries,
+  freed_bytes: about('The file data that deleting only this snapshot would free. Null if it could not be counted.', v.nullable(count)),
+});
+export type ListedSnapshot = Infer<typeof listedSnapshotSchema>;
 
 export function snapshotReport({ name, created, heldUntilSeconds, scheduled }: Snapshot, nowSeconds: number): SnapshotReport {
   return { name, created_at: created.seconds, held_until: heldUntilSeconds > nowSeconds ? heldUntilSeconds : null, scheduled };
 }
 
 /** One line of a diff. Paths start at the pool's root, with a slash. */
-export interface DifferenceReport {
-  readonly change: 'added' | 'changed' | 'removed' | 'renamed';
-  readonly type: 'file' | 'directory' | 'symlink' | 'special';
-  readonly path: string;
-  /** The path that a renamed file leaves. */
-  readonly from: string | null;
-}
+export const differenceReportSchema = v.object({
+  change: v.picklist(['added', 'changed', 'removed', 'renamed']),
+  type: v.picklist(['file', 'directory', 'symlink', 'special']),
+  path: text,
+  from: about('The path that a renamed file leaves.', v.nullable(text)),
+});
+export type DifferenceReport = Infer<typeof differenceReportSchema>;
 
-export interface RestoreFailure {
-  readonly path: string;
-  readonly reason: string;
-}
+export const restoreFields = {
+  name: text,
+  path: about('The names from the root of the pool to what is restored.', texts),
+  to: about('The names of the path that it gets.', texts),
+  escaped: about('Any byte of a name may be written as %XX, which a name that is not UTF-8 needs.', v.optional(flag)),
+  oldPermissions: about('Restores permissions even if they grant more than the present ones.', v.optional(flag)),
+  omissions: about('The items also name what was left out on purpose.', v.optional(flag)),
+};
+
+export const restoreFailureSchema = v.object({ path: text, reason: text });
+export type RestoreFailure = Infer<typeof restoreFailureSchema>;
 
 /** Something that a restore has left out on purpose. */
-export interface RestoreOmission extends RestoreFailure {
-  readonly kind: Omission['kind'];
-}
+export const restoreOmissionSchema = v.object({
+  ...restoreFailureSchema.entries,
+  kind: v.picklist(['permissions', 's3-acl', 'lock', 'bucket', 'bucket-setting', 'version', 'quota', 'storage-class', 'not-in-snapshot']),
+});
+export type RestoreOmission = Infer<typeof restoreOmissionSchema>;
 
-export interface DeletionState {
-  /** The snapshot is gone, and its data is being freed. */
-  readonly deleted: boolean;
-  readonly done_bytes: number;
-  /** Null if it could not be counted. */
-  readonly total_bytes: number | null;
-}
-
-/** How many periods of each kind keep a snapshot. */
-export type ScheduleReport = Readonly<Record<'hourly' | 'daily' | 'weekly' | 'monthly' | 'yearly', number>>;
-
-export interface ScheduleAnswer {
-  readonly schedule: ScheduleReport;
-  /** Why the schedule's last round failed. */
-  readonly failure: string | null;
-}
-
-/** The part of the status that concerns snapshots. */
-export interface SnapshotsStatus {
-  readonly count: number;
-  /** The file data that only snapshots hold. It is not part of the pool's `used_bytes`. */
-  readonly bytes: number;
-  /** The deleted snapshots whose data is still being freed. */
-  readonly deleting: number;
-  /** Null if there is none, or if it cannot be read. */
-  readonly schedule: ScheduleReport | null;
-}
+export const deletionStateSchema = v.object({
+  deleted: about('The snapshot is gone, and its data is being freed.', flag),
+  done_bytes: count,
+  total_bytes: about('Null if it could not be counted.', v.nullable(count)),
+});
+export type DeletionState = Infer<typeof deletionStateSchema>;

@@ -6,20 +6,23 @@ import * as v from 'valibot';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
-import { ruleOf } from '../control-rules.js';
-import { ownCaller, type Caller } from '../../monitoring/audit/caller.js';
-import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } from '../control-protocol.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../config/folders.js';
+import { ownCaller, type Caller } from '../../monitoring/audit/caller.js';
+import { errorSchema, errorFrom } from '../../process/error-message.js';
+import type { AnyRequest } from '../api/operation.js';
+import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
+import type { ControlRequest, AnswerOf, Client } from '../operations.js';
 
 /** A responsive daemon answers `stop-progress` at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
 
-export class ControlClient {
-  /** The path that the user typed, for the audit log. It must be set before the first request that changes something. */
+const answerSchema = v.union([v.object({ ok: v.unknown() }), v.object({ error: errorSchema })]);
+
+export class ControlClient implements Client {
   path: string | undefined;
   /** The command for which a node relays requests. By default this process introduces itself. */
   caller: Caller | undefined;
-  #introduced = false;
+  #introduced: Caller | undefined;
   readonly #socket: Socket;
   readonly #messages: MessageStream;
   readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
@@ -97,14 +100,19 @@ export class ControlClient {
   }
 
   /**
-   * Sends a request and resolves with its answer.
+   * Sends a request and resolves with its answer. The daemon is trusted to follow the table.
    * @throws OperatingError the daemon's error, or ECONNRESET if the daemon exits
    */
-  request(request: ControlRequest): Promise<unknown> {
-    if (!this.#introduced && ruleOf(request) !== undefined) {
-      this.#introduced = true;
-      this.#send({ verb: 'caller', ...(this.caller ?? { ...ownCaller(), path: this.path }) }).catch(ignoreFailure);
-    }
+  request<R extends ControlRequest>(request: R): Promise<AnswerOf<R['verb']>> {
+    return this.forward(request) as Promise<AnswerOf<R['verb']>>;
+  }
+
+  /** Works like `request`, for a request of any operation. */
+  forward(request: AnyRequest): Promise<unknown> {
+    const caller = this.caller ?? { ...ownCaller(), path: this.path };
+    if (this.#introduced === undefined || this.#introduced.path !== caller.path)
+      this.#send({ ...caller, verb: 'caller' }).catch(ignoreFailure);
+    this.#introduced = caller;
     return this.#send(request);
   }
 

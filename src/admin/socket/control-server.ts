@@ -11,27 +11,21 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import { callerSchema, type Caller } from '../../monitoring/audit/caller.js';
-import {
-  CONTROL_CONNECTIONS_MAX,
-  CONTROL_LINE_BYTES_MAX,
-  errorMessage,
-  requestSchema,
-  type ControlAnswer,
-  type ControlRequest,
-} from '../control-protocol.js';
 import { ensureFolder } from '../../config/folders.js';
+import { callerSchema, type Caller } from '../../monitoring/audit/caller.js';
+import { type ErrorMessage, errorMessage } from '../../process/error-message.js';
+import type { Origin } from '../api/host.js';
+import type { Operation, Call, Asked } from '../api/operation.js';
+import type { OperationTable, Listed } from '../api/table.js';
+import { CONTROL_LINE_BYTES_MAX, CONTROL_CONNECTIONS_MAX } from '../limits.js';
 
 /** How long a closing server waits for the requests in progress. */
 const LAST_ANSWERS_MS = 1000;
 /** sun_path's length on Linux, without the final zero. */
 const SOCKET_PATH_BYTES_MAX = 107;
 
-/**
- * Carries out a request, and resolves with the answer. `connection` is aborted when the request's connection has closed. `caller` is
- * undefined unless the command has introduced itself.
- */
-export type ControlHandler = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined) => Promise<unknown>;
+/** Carries out a request, and returns the answer. */
+export type ControlHandler<Op = Operation> = (call: Call<Op>) => unknown;
 
 interface Peer {
   readonly closed: AbortSignal;
@@ -45,12 +39,12 @@ export class ControlServer {
   readonly #connections = new Set<Socket>();
   /** The requests in progress. */
   readonly #answering = new Set<Promise<void>>();
-  readonly #handler: ControlHandler;
+  readonly #run: (message: unknown, origin: Origin) => unknown;
   #onIdle: (() => void)[] = [];
 
-  private constructor(path: string, handler: ControlHandler) {
+  private constructor(path: string, run: (message: unknown, origin: Origin) => unknown) {
     this.#path = path;
-    this.#handler = handler;
+    this.#run = run;
     this.#server = this.#newServer();
   }
 
@@ -65,13 +59,13 @@ export class ControlServer {
   }
 
   /** @throws OperatingError ENAMETOOLONG, or the error that kept the socket from being created */
-  static async open(path: string, handler: ControlHandler): Promise<ControlServer> {
+  static async open<Op extends Listed>(path: string, table: OperationTable<Op>, handler: ControlHandler<Op>): Promise<ControlServer> {
     if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
       throw new OperatingError('ENAMETOOLONG', `the path of the control socket is longer than ${SOCKET_PATH_BYTES_MAX} bytes`, {
         path,
         hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
       });
-    const control = new ControlServer(path, handler);
+    const control = new ControlServer(path, (message, origin) => handler({ ...understood(table, message), ...origin }));
     await control.#listen();
     return control;
   }
@@ -131,7 +125,7 @@ export class ControlServer {
     }
   }
 
-  async #answer(line: string, peer: Peer): Promise<ControlAnswer> {
+  async #answer(line: string, peer: Peer): Promise<{ ok: unknown } | { error: ErrorMessage }> {
     try {
       const message: unknown = JSON.parse(line, refuseNul);
       const caller = v.safeParse(callerSchema, message);
@@ -139,12 +133,7 @@ export class ControlServer {
         peer.caller = caller.output;
         return { ok: null };
       }
-      const request = v.safeParse(requestSchema, message);
-      if (!request.success)
-        throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
-          hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
-        });
-      return { ok: (await this.#handler(request.output, peer.closed, peer.caller)) ?? null };
+      return { ok: (await this.#run(message, { connection: peer.closed, caller: peer.caller })) ?? null };
     } catch (error) {
       return { error: errorMessage(asOperatingError(error)) };
     }
@@ -192,4 +181,15 @@ export class ControlServer {
 function refuseNul(_key: string, value: unknown): unknown {
   if (typeof value === 'string' && value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
   return value;
+}
+
+function understood<Op extends Listed>(table: OperationTable<Op>, message: unknown): Asked<Op> {
+  try {
+    return table.parse(message);
+  } catch (error) {
+    throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
+      hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
+      cause: asOperatingError(error),
+    });
+  }
 }

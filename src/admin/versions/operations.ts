@@ -1,39 +1,61 @@
-/** Handles the requests of `ostraka versions`. */
+/** The operations on the versions of files in versioned buckets. */
 import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
+import { text, flag, count, about, decimal, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { needsCustomerKey, type Bucket, type ListedVersion, type ObjectStore, type VersionId } from '../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../namespace/api/version-ids.js';
 import { toText } from '../../namespace/objects/keys.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import type { ControlRequest } from '../control-protocol.js';
-import type { ObjectPlace, VersionPage, VersionPiece, VersionReport } from '../../monitoring/api/server-report.js';
 import type { Pool } from '../../pool/pool.js';
-import { placeInBucket } from '../api/paths.js';
+import { type Parsed, ofBucket, operation, nothing } from '../api/operation.js';
+import { placeInBucket, type ObjectPlace, objectPlaceSchema } from '../api/paths.js';
 
-type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
+export const versionReportSchema = v.object({
+  key: text,
+  id: text,
+  latest: flag,
+  delete_marker: flag,
+  modified_at: count,
+  size: about('Both are null for a delete marker.', v.nullable(count)),
+  etag: v.nullable(text),
+  retention: v.nullable(v.object({ mode: v.picklist(['governance', 'compliance']), until: decimal })),
+  legal_hold: flag,
+});
+export type VersionReport = Infer<typeof versionReportSchema>;
+
+/** The next page begins after the last item. An empty page is the last. */
+export const versionPageSchema = v.object({ items: v.array(versionReportSchema) });
+export type VersionPage = Infer<typeof versionPageSchema>;
+
+/** A range of a version's content, and the attributes of the entire version. */
+export const versionPieceSchema = v.object({
+  size: count,
+  etag: text,
+  modified: v.object({ seconds: count, nanoseconds: count }),
+  data: about('In base64.', text),
+});
+export type VersionPiece = Infer<typeof versionPieceSchema>;
+
+const versionFields = { bucket: text, key: text, id: text };
+const listFields = {
+  bucket: text,
+  key: text,
+  below: about('Lists the versions of all keys that begin with `key`.', v.optional(flag, false)),
+  after: about(
+    'The last item so far. Its key is in base64, because it may contain a NUL.',
+    v.optional(v.strictObject({ key: text, id: text })),
+  ),
+};
 
 /** Both keep an answer within CONTROL_LINE_BYTES_MAX. A key takes up to 6 KiB in JSON. */
 const PAGE_VERSIONS = 100;
 const PIECE_BYTES = 512 * KiB;
 
-export async function handleVersionRequest(pool: Pool, request: Request<`version-${string}`>): Promise<unknown> {
-  if (request.verb === 'version-locate') return locate(pool, request);
-  const store = pool.namespace.objects;
-  const bucket = bucketNamed(store, request.bucket);
-  if (request.verb === 'version-list') return list(store, bucket, request);
-  const { key } = request;
-  const version = await existingVersion(store, bucket, request);
-  if (request.verb === 'version-delete')
-    return store.delete(bucket, key, { version, bypassGovernance: request.bypassGovernance }).then(() => ({}));
-  if (request.verb === 'version-read') return read(store, bucket, version, request);
-  const restored = await store.versions.restore(bucket, key, version);
-  if (restored === undefined) throw noContent(request.id);
-  return reportOf(store, bucket, { ...restored, isMarker: false, isLatest: true });
-}
-
-async function locate(pool: Pool, { ino, rest }: Request<'version-locate'>): Promise<ObjectPlace> {
+async function locate(pool: Pool, ino: number, rest: string): Promise<ObjectPlace> {
   const place = await placeInBucket(pool, ino, rest);
   if (place === undefined)
     throw new OperatingError('EINVAL', 'the path is not in a bucket, so it has no versions', {
@@ -64,7 +86,7 @@ async function reportOf(store: ObjectStore, bucket: Bucket, item: ListedVersion)
   };
 }
 
-async function list(store: ObjectStore, bucket: Bucket, { key, below, after }: Request<'version-list'>): Promise<VersionPage> {
+async function list(store: ObjectStore, bucket: Bucket, { key, below, after }: Parsed<typeof listFields>): Promise<VersionPage> {
   const afterVersion = after && parseVersionId(after.id);
   const afterKey = Buffer.from(after?.key ?? '', 'base64').toString();
   const options = { prefix: key, delimiter: '', after: afterKey, afterVersion, limit: PAGE_VERSIONS };
@@ -89,8 +111,12 @@ function noContent(id: string): OperatingError {
   return new OperatingError('EINVAL', `"${id}" is a delete marker, and has no content`, { hint: 'Choose a version that is older.' });
 }
 
-async function read(store: ObjectStore, bucket: Bucket, version: VersionId, request: Request<'version-read'>): Promise<VersionPiece> {
-  const reader = await store.open(bucket, request.key, version);
+async function read(
+  store: ObjectStore,
+  bucket: Bucket,
+  request: Parsed<typeof versionFields> & { readonly from: number },
+): Promise<VersionPiece> {
+  const reader = await store.open(bucket, request.key, await existingVersion(store, bucket, request));
   if (reader === undefined) throw noContent(request.id);
   try {
     const { size, etag, modified, customerKey } = reader.info;
@@ -103,3 +129,68 @@ async function read(store: ObjectStore, bucket: Bucket, version: VersionId, requ
     await reader.close();
   }
 }
+
+const inBucket = { access: 'console', route: ofBucket } as const;
+
+export const versionOperations = [
+  operation({
+    name: 'version-locate',
+    summary: 'Find the bucket and key of the path `rest` below the directory `ino`; the path need not exist',
+    access: 'console',
+    changes: false,
+    request: { ino: v.optional(integer(1), ROOT_INO), rest: text },
+    answer: objectPlaceSchema,
+    run: ({ pool }, { ino, rest }) => locate(pool, ino, rest),
+  }),
+  operation({
+    name: 'version-list',
+    summary: 'List the versions of a key',
+    ...inBucket,
+    changes: false,
+    request: listFields,
+    answer: versionPageSchema,
+    audit: { fields: ['bucket', 'key', 'below'], when: ({ after }) => after === undefined },
+    run: ({ store }, request) => list(store, bucketNamed(store, request.bucket), request),
+  }),
+  operation({
+    name: 'version-read',
+    summary: 'Read a piece of a version, from the offset `from`',
+    ...inBucket,
+    changes: false,
+    discloses: true,
+    request: { ...versionFields, from: v.optional(integer(0), 0) },
+    answer: versionPieceSchema,
+    audit: { fields: ['bucket', 'key', 'id'], when: ({ from }) => from === 0 },
+    run: ({ store }, request) => read(store, bucketNamed(store, request.bucket), request),
+  }),
+  operation({
+    name: 'version-restore',
+    summary: 'Make a copy of a version the current one',
+    ...inBucket,
+    changes: true,
+    request: versionFields,
+    answer: versionReportSchema,
+    audit: { fields: ['bucket', 'key', 'id'] },
+    async run({ store }, request) {
+      const bucket = bucketNamed(store, request.bucket);
+      const restored = await store.versions.restore(bucket, request.key, await existingVersion(store, bucket, request));
+      if (restored === undefined) throw noContent(request.id);
+      return reportOf(store, bucket, { ...restored, isMarker: false, isLatest: true });
+    },
+  }),
+  operation({
+    name: 'version-delete',
+    summary: 'Delete a version or a delete marker permanently',
+    ...inBucket,
+    changes: true,
+    request: { ...versionFields, bypassGovernance: v.optional(flag, false) },
+    answer: nothing,
+    audit: { fields: ['bucket', 'key', 'id', 'bypassGovernance'] },
+    async run({ store }, request) {
+      const bucket = bucketNamed(store, request.bucket);
+      const version = await existingVersion(store, bucket, request);
+      await store.delete(bucket, request.key, { version, bypassGovernance: request.bypassGovernance });
+      return {};
+    },
+  }),
+];

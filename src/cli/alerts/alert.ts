@@ -3,9 +3,12 @@ import { constants } from 'node:fs';
 import { access, realpath, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { Option, type Command } from 'commander';
+import type { ControlRequest } from '../../admin/operations.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
 import { deliveryOf, pendingFor } from '../../monitoring/alerts/dispatcher.js';
 import {
   addReceiver,
@@ -18,9 +21,7 @@ import {
   type Receiver,
 } from '../../monitoring/alerts/receivers.js';
 import { sendTest } from '../../monitoring/alerts/send.js';
-import { reachDaemon } from '../../admin/socket/control-client.js';
-import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import { SEVERITIES, type AlertTest, type EventRequest } from '../../monitoring/api/event-report.js';
+import { SEVERITIES, type AlertTest } from '../../monitoring/api/event-report.js';
 import { readEventState } from '../../monitoring/events/event-store.js';
 import { readSecretFile } from '../keys/read-secret.js';
 import { audited } from '../shared/audited.js';
@@ -126,7 +127,11 @@ async function targetOf({ mail, webhook, webhookFile, command, format }: AddArgu
 }
 
 /** Resolves with undefined if no daemon runs, or with a warning if it is of a release without alerts. */
-async function askDaemon({ folders, output }: Context, pool: PoolDefinition, request: EventRequest): Promise<unknown> {
+async function askDaemon(
+  { folders, output }: Context,
+  pool: PoolDefinition,
+  request: ControlRequest<'alert-test' | 'events'>,
+): Promise<unknown> {
   const client = await reachDaemon(folders, pool);
   try {
     return await client?.request(request);

@@ -7,10 +7,10 @@ import { once } from 'node:events';
 import { appendFile, mkdir, open, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import type { NewKeyReport } from '../../admin/accounts/reports.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
 import { exists } from '../../config/folders.js';
-import type { NewKeyReport } from '../../admin/accounts/account-report.js';
 import { ownCommand } from '../mounting/install-helper.js';
 
 export const DEMO_CLUSTER = 'demo';

@@ -1,14 +1,15 @@
 /** `ostraka console`: turns the web console of a pool on and off, and gives access to it and to its metrics. */
 import type { Command } from 'commander';
+import type { LoginReport } from '../../admin/api/host.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
 import { systemRandom } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { reachDaemon } from '../../admin/socket/control-client.js';
 import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../config/console-settings.js';
 import { readDefinition, storeConsoleSettings } from '../../config/pool-definition.js';
 import { checkCertificate, isExposed, parseDomain } from '../../config/s3-settings.js';
-import { consoleReport, type ConsoleReport, type LoginReport } from '../../monitoring/api/console-protocol.js';
 import { LINK_SECONDS } from '../../frontend/console/api/limits.js';
 import { digestOf, newSecret } from '../../frontend/console/api/secrets.js';
+import { type ConsoleReport, consoleReport } from '../../monitoring/api/server-report.js';
 import { parseProxy } from '../s3/limits.js';
 import { configureServer, listeningOf, type ListenArguments } from '../s3/server-settings.js';
 import type { Context } from '../shared/context.js';

@@ -1,20 +1,21 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import type { Command } from 'commander';
+import type { ControlRequest } from '../../admin/operations.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatMoment, parseEnd } from '../../base/values/moment.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import { addStep, noTotals } from '../../pool/lifecycle/lifecycle-report.js';
-import type {
-  LifecycleAction,
-  LifecycleReport,
-  LifecycleRequest,
-  LifecycleStep,
-  LifecycleTotals,
-} from '../../pool/lifecycle/lifecycle-report.js';
 import { toMs } from '../../namespace/api/locks.js';
 import { BUCKET_SETTINGS_BYTES_MAX } from '../../namespace/limits.js';
+import {
+  addStep,
+  noTotals,
+  type LifecycleAction,
+  type LifecycleReport,
+  type LifecycleStep,
+  type LifecycleTotals,
+} from '../../pool/lifecycle/lifecycle-report.js';
 import { poolCommand } from '../s3/account-command.js';
 import { readDocument } from '../s3/policy-document.js';
 import type { Context } from '../shared/context.js';
@@ -39,7 +40,7 @@ applies them now, and lists each action. A locked version is never removed.
 It also aborts the uploads that have expired by the setting upload-expiry.
 `;
 
-type DryRun = Extract<LifecycleRequest, { verb: 'lifecycle-run' }>['dryRun'];
+type DryRun = ControlRequest<'lifecycle-run'>['dryRun'];
 
 interface DryRunArguments {
   readonly dryRun?: boolean;
@@ -62,7 +63,7 @@ export function addLifecycle(program: Command, context: Context): void {
   const { output } = context;
   const parent = program.command('lifecycle').description('expire objects, or change their storage class, by rules');
   parent.addHelpText('after', '\nExample:\n  ostraka lifecycle set photos backups old-logs --prefix logs/ --expire 90d\n');
-  const change = (pool: string, work: string, request: LifecycleRequest): Promise<void> =>
+  const change = (pool: string, work: string, request: ControlRequest<'lifecycle-set'>): Promise<void> =>
     withPool(context, pool, work, async (client) => {
       const report = (await client.request(request)) as LifecycleReport;
       output.result({ pool, ...report });
@@ -187,7 +188,10 @@ async function run(output: Output, client: ControlClient, name: string | undefin
   let count = 0;
   try {
     for (const bucket of await bucketsToRun(client, name))
-      for (let request: LifecycleRequest | undefined = { verb: 'lifecycle-run', bucket, dryRun }; request !== undefined;) {
+      for (
+        let request: ControlRequest<'lifecycle-run' | 'lifecycle-step'> | undefined = { verb: 'lifecycle-run', bucket, dryRun };
+        request !== undefined;
+      ) {
         const step = (await client.request(request)) as LifecycleStep;
         if (step.actions.length > 0) view.end();
         if (output.wantsJson) output.jsonItems(step.actions, count, false);

@@ -1,18 +1,18 @@
 /** `ostraka upload`: lists and aborts the unfinished multipart uploads of S3 clients. */
 import type { Command } from 'commander';
+import type { AnswerOf } from '../../admin/operations.js';
+import { allPages } from '../../admin/paging.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { UploadReport } from '../../admin/uploads/operations.js';
 import { systemClock } from '../../base/async/clock.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { BucketReport } from '../../monitoring/api/server-report.js';
-import type { UploadPage, UploadReport } from '../../pool/lifecycle/lifecycle-report.js';
 import { poolCommand } from '../s3/account-command.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
-import { allPages } from '../shared/pages.js';
 import { withPool } from '../shared/with-pool.js';
 
 const LIST_HELP = `
@@ -65,15 +65,15 @@ function idleMsOf(text: string): number {
 }
 
 async function* pagesOf(client: ControlClient, bucket: string, prefix: string): AsyncGenerator<readonly UploadReport[], void, undefined> {
-  for (let from: UploadPage['next'] | undefined; from !== null;) {
-    const page = (await client.request({ verb: 'upload-list', bucket, prefix, from })) as UploadPage;
+  for (let from: AnswerOf<'upload-list'>['next'] | undefined; from !== null;) {
+    const page = (await client.request({ verb: 'upload-list', bucket, prefix, from })) as AnswerOf<'upload-list'>;
     yield page.items;
     from = page.next;
   }
 }
 
 async function list(output: Output, client: ControlClient, name: string | undefined, prefix: string): Promise<void> {
-  const buckets = name === undefined ? (await allPages<BucketReport>(client, 'bucket-list')).map(({ bucket }) => bucket) : [name];
+  const buckets = name === undefined ? (await allPages(client, 'bucket-list')).map(({ bucket }) => bucket) : [name];
   const uploads: UploadReport[] = [];
   for (const bucket of buckets) for await (const items of pagesOf(client, bucket, prefix)) uploads.push(...items);
   if (output.wantsJson) output.json(uploads);

@@ -1,17 +1,17 @@
 /** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
 import type { Command } from 'commander';
-import { plural } from '../../base/plural.js';
 import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { CheckResult, FindingList, FindingReport } from '../../pool/jobs/check-job.js';
+import { plural } from '../../base/plural.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import type { ProblemCode } from '../../monitoring/api/status-report.js';
+import type { CheckResult, FindingList, FindingReport } from '../../pool/jobs/check-job.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import { printHealth, requestHealth } from '../shared/health.js';
-import { RELEASED_JOB_FIELDS } from '../shared/json.js';
-import { printMetadata } from './metadata-report.js';
 import { typedPaths, type Output } from '../shared/output.js';
 import { requestJob, resultOf, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
+import { printMetadata } from './metadata-report.js';
 
 interface CheckArguments {
   readonly repair?: boolean;

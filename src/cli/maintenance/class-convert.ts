@@ -1,15 +1,15 @@
 /** `ostraka class convert`: starts, shows and controls the job that converts data to its storage class. */
 import type { Command } from 'commander';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import { jobReport } from '../../monitoring/api/status-report.js';
-import type { JobAnswer } from '../../pool/jobs/jobs.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { ConvertResult } from '../../durability/repair/convert.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
+import { jobReport } from '../../monitoring/api/status-report.js';
+import type { JobAnswer } from '../../pool/jobs/jobs.js';
 import type { Context } from '../shared/context.js';
-import { OperatingError } from '../../base/errors.js';
-import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
 import { rateOption } from '../shared/rate-option.js';
 import { describeJob, lastRunText, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';

@@ -1,12 +1,13 @@
 /** `ostraka class`: defines, lists and removes storage classes, and gives them to files and directories. */
 import type { Command } from 'commander';
+import type { ClassChange, PathClass } from '../../admin/classes/operations.js';
+import { requestStatus } from '../../admin/client/pool-status.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { formatCode, parseCode } from '../../base/values/code.js';
 import { parseCompression } from '../../base/values/compression.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import { requestStatus } from '../../admin/client/pool-status.js';
-import type { ClassChange, ClassDescription, PathClass } from '../../monitoring/api/class-report.js';
+import type { ClassDescription } from '../../monitoring/api/class-report.js';
 import type { Context } from '../shared/context.js';
 import { withPath } from '../shared/path-on-pool.js';
 import { progressView } from '../shared/progress.js';

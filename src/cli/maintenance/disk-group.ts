@@ -1,12 +1,12 @@
 /** `ostraka disk group`, and the option `--group` of `ostraka init`: they put disks into the groups that storage classes use. */
 import type { Command } from 'commander';
+import type { GroupChange } from '../../admin/classes/operations.js';
 import { OperatingError } from '../../base/errors.js';
-import type { GroupChange } from '../../monitoring/api/class-report.js';
+import { resolvePlace } from '../../disk/places.js';
 import { parseGroup } from '../../pool/members/class-disks.js';
 import type { Context } from '../shared/context.js';
 import { withPool } from '../shared/with-pool.js';
 import { followConversion } from './class-convert.js';
-import { resolvePlace } from '../../disk/places.js';
 
 const HELP = `
 A storage class can be confined to a group with "ostraka class define --disks".

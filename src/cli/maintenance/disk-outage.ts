@@ -1,11 +1,11 @@
 /** `ostraka disk offline` and `disk online`: take a disk out of use for planned work, and bring it back. */
 import type { Command } from 'commander';
-import { OperatingError } from '../../base/errors.js';
+import type { OutageAnswer } from '../../admin/disks/outages.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
+import { OperatingError } from '../../base/errors.js';
 import { readDefinition } from '../../config/pool-definition.js';
 import { findMember } from '../../pool/members/membership-changer.js';
 import { PlannedOutages } from '../../pool/members/planned-outages.js';
-import type { OutageAnswer } from '../../admin/disks/outages.js';
 import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { progressView } from '../shared/progress.js';

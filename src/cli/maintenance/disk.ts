@@ -1,12 +1,13 @@
 /** `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, whether it is mounted or not. */
 import type { Command } from 'commander';
+import { poolStatus } from '../../admin/client/pool-status.js';
+import type { DiskAnswer } from '../../admin/disks/operations.js';
+import type { ControlRequest } from '../../admin/operations.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { asOperatingError } from '../../base/errors.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
-import type { DiskAnswer, DiskRequest } from '../../admin/disks/operations.js';
 import { readDefinition } from '../../config/pool-definition.js';
-import { poolStatus } from '../../admin/client/pool-status.js';
+import { resolvePlace } from '../../disk/places.js';
 import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Context } from '../shared/context.js';
 import { formatLevel, type Output } from '../shared/output.js';
@@ -15,7 +16,6 @@ import { withPool } from '../shared/with-pool.js';
 import { addGroupVerb } from './disk-group.js';
 import { addOutageVerbs } from './disk-outage.js';
 import { removeRebuiltDisks } from './rebuilt-disks.js';
-import { resolvePlace } from '../../disk/places.js';
 
 const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
 
@@ -338,7 +338,12 @@ function emptyText(name: string, { number, path }: Pick<DiskReport, 'number' | '
   return `Disk ${number} (${path}) is empty. Remove it with: ostraka disk remove ${name} ${number}`;
 }
 
-async function ask(context: Context, name: string, verb: string, request: DiskRequest): Promise<DiskAnswer> {
+async function ask(
+  context: Context,
+  name: string,
+  verb: string,
+  request: ControlRequest<'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove'>,
+): Promise<DiskAnswer> {
   return withPool(context, name, verb, (client) => send(context, client, request));
 }
 

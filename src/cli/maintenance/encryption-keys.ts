@@ -2,18 +2,19 @@
  * The verbs of `ostraka encryption` that change key slots. Each first unlocks the pool and prepares the new slot, and only then contacts or
  * starts the daemon. A wrong key therefore changes nothing.
  */
+import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../admin/client/unlock.js';
+import type { SlotAction } from '../../admin/encryption/operations.js';
+import type { AnswerOf } from '../../admin/operations.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { must } from '../../base/assert.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { KEY_SLOTS_MAX, slotText, type KeySlot, type KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { createSlot, newestAuthentic, openSlot, proveChange, type NewSlot } from '../../base/crypto/key-slots.js';
 import { newRecoveryKey } from '../../base/crypto/recovery-key.js';
 import { Secret } from '../../base/crypto/secret.js';
-import { must } from '../../base/assert.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../admin/client/unlock.js';
 import { changeDefinition, readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import type { SlotAction, SlotChangeAnswer } from '../../admin/encryption/encryption-protocol.js';
 import { unlockSlots } from '../keys/find-key.js';
 import { pathToRemember, printRecoveryKey } from '../keys/key-settings.js';
 import { checkKeyFilePlace, isTyped, readNewSecret, readSecretFile, STANDARD_INPUT, type PoolPlaces } from '../keys/read-secret.js';
@@ -84,21 +85,27 @@ async function send(
   action: SlotAction,
   from: readonly KeySlot[],
   to: readonly KeySlot[],
-): Promise<SlotChangeAnswer> {
+): Promise<AnswerOf<'encryption-change'>> {
   const current = (await client.request({ verb: 'encryption-slots' })) as KeySlotList;
   const added = to.filter((slot) => !from.includes(slot));
   if (current.slots.map(slotText).join() !== from.map(slotText).join() || added.some(({ number }) => number <= current.lastNumber))
     throw new OperatingError('EBUSY', 'another command has changed the keys in the meantime', { hint: 'Run the command again.' });
   const content = { lastNumber: Math.max(current.lastNumber, list.lastNumber, ...to.map(({ number }) => number)), slots: [...to] };
   const proof = proveChange(keys, current.mac, content);
-  return (await client.request({ verb: 'encryption-change', action, base: current.mac, ...content, proof })) as SlotChangeAnswer;
+  return (await client.request({
+    verb: 'encryption-change',
+    action,
+    base: current.mac,
+    ...content,
+    proof,
+  })) as AnswerOf<'encryption-change'>;
 }
 
 function withDaemon<T>({ context, definition }: Session, action: SlotAction, work: (client: ControlClient) => Promise<T>): Promise<T> {
   return withPool(context, definition.name, `encryption ${action}`, work, { showsProgress: false });
 }
 
-function warnOfOutdated({ output }: Context, { outdated_disks: disks, removed_slots: removed }: SlotChangeAnswer): void {
+function warnOfOutdated({ output }: Context, { outdated_disks: disks, removed_slots: removed }: AnswerOf<'encryption-change'>): void {
   if (disks.length === 0) return;
   const risk = removed.length === 0 ? '' : ' Until then, the removed key can still recover the master key from there.';
   output.warning(

@@ -1,13 +1,13 @@
 /** `ostraka heal`: rebuilds missing and damaged shards, and reports whether all blobs are intact. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
-import type { HealResult } from '../../durability/repair/heal.js';
 import { isActive } from '../../durability/jobs/progress.js';
-import type { JobAnswer } from '../../pool/jobs/jobs.js';
+import type { HealResult } from '../../durability/repair/heal.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { jobReport } from '../../monitoring/api/status-report.js';
+import type { JobAnswer } from '../../pool/jobs/jobs.js';
 import type { Context } from '../shared/context.js';
 import { printHealth, requestHealth, type HealthSummary } from '../shared/health.js';
-import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
 import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';

@@ -1,12 +1,12 @@
 /** `ostraka lost`: lists the files that have lost data, and puts that data back or gives it up. It works on locked files too. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { ListedLoss, LostList, PutBack } from '../../admin/lost/reports.js';
+import type { AnswerOf } from '../../admin/operations.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { GivenUp, ListedLoss, LostList } from '../../admin/lost/lost-files.js';
-import type { PutBack } from '../../admin/lost/put-back.js';
 import type { FileId } from '../../durability/recover/lost-file.js';
 import type { Context } from '../shared/context.js';
 import { typedPaths } from '../shared/output.js';
@@ -135,7 +135,7 @@ async function giveUp(context: Context, name: string, text: string | undefined):
       const page = text === undefined ? await listed(client, false) : { files: [await findFile(client, text)], more: false };
       if (page.files.length === 0) return;
       output.note(`Saving what can be read of ${plural(page.files.length, 'file')}…`);
-      total.bytes += ((await client.request({ verb: 'lost-give-up', files: page.files.map(idOf) })) as GivenUp).bytes;
+      total.bytes += ((await client.request({ verb: 'lost-give-up', files: page.files.map(idOf) })) as AnswerOf<'lost-give-up'>).bytes;
       total.files += page.files.length;
       ({ more } = page);
     }

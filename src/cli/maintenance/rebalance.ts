@@ -2,12 +2,12 @@
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
-import { jobReport } from '../../monitoring/api/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
+import { jobReport } from '../../monitoring/api/status-report.js';
+import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
 import type { Context } from '../shared/context.js';
-import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
 import { rateOption } from '../shared/rate-option.js';
 import { describeJob, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';

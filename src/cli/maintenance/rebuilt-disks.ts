@@ -1,8 +1,8 @@
 /** Completes a rebuild. The daemon removes an emptied failed disk only at its next periodic attempt, which a command must not wait for. */
-import { asOperatingError } from '../../base/errors.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
 import type { DiskAnswer } from '../../admin/disks/operations.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { asOperatingError } from '../../base/errors.js';
+import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Output } from '../shared/output.js';
 
 /** Removes the failed disks that have no shards left, and returns a sentence about each. Call it after a heal has succeeded. */

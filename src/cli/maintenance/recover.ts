@@ -2,6 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import { refuseMountedPool } from '../../admin/client/pool-status.js';
 import { systemClock } from '../../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../../base/async/descriptors.js';
 import { OperatingError } from '../../base/errors.js';
@@ -9,7 +10,7 @@ import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { Folders } from '../../config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import { refuseMountedPool } from '../../admin/client/pool-status.js';
+import { Progress } from '../../durability/jobs/progress.js';
 import {
   discardUnknownData,
   Recovery,
@@ -18,7 +19,6 @@ import {
   type RecoverySource,
   type RecoveryOptions,
 } from '../../pool/offline/recover-pool.js';
-import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import { audited } from '../shared/audited.js';

@@ -1,27 +1,27 @@
 /** `ostraka scrub`: reads and verifies everything on a pool's disks, and has the damage repaired. */
 import type { Command } from 'commander';
+import { requestStatus } from '../../admin/client/pool-status.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { isErrno, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { formatBytes } from '../../base/values/size.js';
-import { reachDaemon } from '../../admin/socket/control-client.js';
-import { requestStatus } from '../../admin/client/pool-status.js';
 import { readDefinition } from '../../config/pool-definition.js';
-import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
-import { isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import { isActive, type JobRun } from '../../durability/jobs/progress.js';
+import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import type { ScrubResult } from '../../durability/scrub/scrub.js';
-import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
+import { isWaitingMount } from '../../frontend/fuse/stale-mount.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { jobReport } from '../../monitoring/api/status-report.js';
+import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
 import type { Context } from '../shared/context.js';
 import { printHealth, requestHealth } from '../shared/health.js';
-import { RELEASED_JOB_FIELDS } from '../shared/json.js';
-import { printMetadata } from './metadata-report.js';
 import { typedPaths, type Output } from '../shared/output.js';
 import { rateOption } from '../shared/rate-option.js';
 import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
+import { printMetadata } from './metadata-report.js';
 
 /** The next daemon may have to copy the whole index first. */
 const NEXT_DAEMON_LIMIT_MS = 600_000;

@@ -1,11 +1,11 @@
 /** Sets up the console for the demo pool, on the loopback address. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { LoginReport } from '../../admin/api/host.js';
 import { requestStatus } from '../../admin/client/pool-status.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import type { ConsoleSettings } from '../../config/console-settings.js';
 import type { Folders } from '../../config/folders.js';
 import { readDefinition, storeConsoleSettings } from '../../config/pool-definition.js';
-import type { LoginReport } from '../../monitoring/api/console-protocol.js';
 import { onFreePort } from './demo-s3.js';
 
 const demoSettings = (port: number): ConsoleSettings => ({ host: '127.0.0.1', port });

@@ -1,14 +1,15 @@
 /** Sets up S3 for the demo pool: a server on the loopback address, a bucket, and a new key at each start. */
 import { isDeepStrictEqual } from 'node:util';
-import { isErrno } from '../../base/errors.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { NewKeyReport } from '../../admin/accounts/reports.js';
+import type { BucketReport } from '../../admin/buckets/reports.js';
 import { refuseMountedPool, requestStatus } from '../../admin/client/pool-status.js';
+import { allPages } from '../../admin/paging.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { isErrno } from '../../base/errors.js';
 import { ownUid, type Folders } from '../../config/folders.js';
 import { readDefinition, storeS3Settings } from '../../config/pool-definition.js';
 import { DEFAULT_REGION, type S3Settings } from '../../config/s3-settings.js';
-import type { KeyReport, NewKeyReport } from '../../admin/accounts/account-report.js';
-import type { BucketReport, S3Report } from '../../monitoring/api/server-report.js';
-import { allPages } from '../shared/pages.js';
+import type { S3Report } from '../../monitoring/api/server-report.js';
 
 const USER = 'demo';
 const BUCKET = 'demo';
@@ -41,7 +42,7 @@ export async function startDemoS3(client: ControlClient, port: number): Promise<
   const enable = async (at: number): Promise<S3Report> => (await client.request({ verb: 's3', settings: demoSettings(at) })) as S3Report;
   const server = (await requestStatus(client)).s3 ?? (await onFreePort(port, enable));
   // The secret of an earlier key cannot be shown again.
-  for (const { user, access_key: id } of await allPages<KeyReport>(client, 'key-list'))
+  for (const { user, access_key: id } of await allPages(client, 'key-list'))
     if (user === USER) await client.request({ verb: 'key-delete', id });
   const key = (await client.request({
     verb: 'key-create',
@@ -51,7 +52,7 @@ export async function startDemoS3(client: ControlClient, port: number): Promise<
     gid: process.getegid?.(),
   })) as NewKeyReport;
   const bucket =
-    (await allPages<BucketReport>(client, 'bucket-list')).find((each) => each.bucket === BUCKET) ??
+    (await allPages(client, 'bucket-list')).find((each) => each.bucket === BUCKET) ??
     ((await client.request({ verb: 'bucket-create', name: BUCKET, owner: USER })) as BucketReport);
   return { server, key, bucket };
 }

@@ -1,13 +1,13 @@
 /** `ostraka unmount`: returns when everything is durable, the mount is gone and the daemon has exited. */
 import type { Command } from 'commander';
+import type { StopProgress } from '../../admin/api/host.js';
+import { cleanDeadMount, refuseOpenPool, refuseWaitingMount, waitForExit } from '../../admin/client/pool-status.js';
+import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
-import type { StopProgress } from '../../admin/control-protocol.js';
 import { daemonPaths } from '../../config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import { cleanDeadMount, refuseOpenPool, refuseWaitingMount, waitForExit } from '../../admin/client/pool-status.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import { unmountOnNode } from './unmount-node.js';

@@ -2,8 +2,8 @@
 import { plural } from '../../base/plural.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { S3Report, UploadsSummary } from '../../monitoring/api/server-report.js';
 import { LIMIT_NAMES, resolveLimits } from '../../frontend/s3/api/load.js';
+import type { S3Report, UploadsSummary } from '../../monitoring/api/server-report.js';
 
 const list = (counts: readonly (readonly [string, number])[]): string =>
   counts.map(([name, count]) => `${name.replaceAll('_', '-')} ${count}`).join(', ');

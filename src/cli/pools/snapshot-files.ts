@@ -1,13 +1,14 @@
 /** `ostraka snapshot diff` and `ostraka snapshot restore`. Both print as they go, so their memory does not grow with the number of files. */
 import type { Command } from 'commander';
+import type { ControlRequest } from '../../admin/operations.js';
+import { taskPages } from '../../admin/paging.js';
+import type { DifferenceReport, RestoreFailure, RestoreOmission } from '../../admin/snapshots/reports.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
 import { readDefinition } from '../../config/pool-definition.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
-import type { DifferenceReport, RestoreFailure, RestoreOmission } from '../../admin/snapshots/reports.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { RestoreProgress } from '../../namespace/api/snapshots.js';
 import type { Context } from '../shared/context.js';
@@ -15,7 +16,6 @@ import { exitCodes } from '../shared/exit-codes.js';
 import type { Output } from '../shared/output.js';
 import { progressView } from '../shared/progress.js';
 import { withPool } from '../shared/with-pool.js';
-import { taskPages } from '../shared/snapshot-pages.js';
 import { sourceNames, targetNames } from './snapshot-paths.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
@@ -58,7 +58,7 @@ async function diff(output: Output, client: ControlClient, from: string, to: str
   const view = progressView();
   let count = 0;
   try {
-    for await (const { items, done } of taskPages<DifferenceReport, null>(client, { verb: 'snapshot-diff', from, to })) {
+    for await (const { items, done } of taskPages(client, { verb: 'snapshot-diff', from, to })) {
       if (items.length > 0 || done) view.end();
       if (output.wantsJson) output.jsonItems(items, count, done);
       else for (const item of items) output.line(differenceLine(item));
@@ -148,7 +148,7 @@ async function restore(
   const omissions: RestoreOmission[] = [];
   let totals: RestoreProgress = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
   try {
-    for await (const { items, state, done } of taskPages<RestoreFailure | RestoreOmission, RestoreProgress>(client, request)) {
+    for await (const { items, state, done } of taskPages(client, request)) {
       totals = state;
       if (items.length > 0) view.end();
       for (const item of items) {

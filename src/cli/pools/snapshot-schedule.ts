@@ -1,10 +1,10 @@
 /** `ostraka snapshot schedule`: shows, sets and ends the schedule by which the daemon takes and deletes snapshots. */
 import type { Command } from 'commander';
+import type { AnswerOf } from '../../admin/operations.js';
 import { OperatingError } from '../../base/errors.js';
 import { isUnlimited, parseCount } from '../../base/values/number.js';
-import { SCHEDULE_COUNT_MAX } from '../../admin/control-protocol.js';
-import type { ScheduleAnswer } from '../../admin/snapshots/reports.js';
 import { activePeriods, NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import { withPool } from '../shared/with-pool.js';
@@ -68,7 +68,10 @@ export function addSchedule(snapshot: Command, context: Context): void {
         context,
         pool,
         'snapshot schedule',
-        async (client, opened) => ({ ...opened, ...((await client.request({ verb: 'snapshot-schedule', counts })) as ScheduleAnswer) }),
+        async (client, opened) => ({
+          ...opened,
+          ...((await client.request({ verb: 'snapshot-schedule', counts })) as AnswerOf<'snapshot-schedule'>),
+        }),
         { quiet: counts === undefined },
       );
       const text = scheduleText(schedule);

@@ -1,18 +1,18 @@
 /** `ostraka snapshot`: creates, lists, holds and deletes the snapshots of a pool. Its other commands have files of their own. */
 import type { Command } from 'commander';
+import { taskPages } from '../../admin/paging.js';
+import type { DeletionState, ListedSnapshot, SnapshotReport } from '../../admin/snapshots/reports.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatMoment, parseEnd } from '../../base/values/moment.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { DeletionState, ListedSnapshot, SnapshotReport } from '../../admin/snapshots/reports.js';
 import { Progress } from '../../durability/jobs/progress.js';
 import type { Context } from '../shared/context.js';
 import { progressView } from '../shared/progress.js';
 import { withPool } from '../shared/with-pool.js';
 import { addDiff, addRestore } from './snapshot-files.js';
-import { taskPages } from '../shared/snapshot-pages.js';
 import { addSchedule } from './snapshot-schedule.js';
 
 const ABOUT = `
@@ -79,7 +79,7 @@ async function listSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
   const progress = new Progress(systemClock);
   const found: ListedSnapshot[] = [];
   try {
-    for await (const { items, state: total, done } of taskPages<ListedSnapshot, number>(client, { verb: 'snapshot-list', sizes: true })) {
+    for await (const { items, state: total, done } of taskPages(client, { verb: 'snapshot-list', sizes: true })) {
       found.push(...items);
       progress.totalItems = total;
       progress.advance(0, items.length);
@@ -135,7 +135,7 @@ async function deleteSnapshot(client: ControlClient, name: string): Promise<Dele
   const progress = new Progress(systemClock);
   let last: DeletionState = { deleted: false, done_bytes: 0, total_bytes: null };
   try {
-    for await (const { state, done } of taskPages<never, DeletionState>(client, { verb: 'snapshot-delete', name })) {
+    for await (const { state, done } of taskPages(client, { verb: 'snapshot-delete', name })) {
       progress.totalBytes = state.total_bytes ?? 0;
       progress.advance(Math.max(0, state.done_bytes - progress.doneBytes));
       last = state;

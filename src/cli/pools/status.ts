@@ -1,22 +1,22 @@
 /** `ostraka status`: shows the disks, health and space of a pool, as text or JSON. */
 import type { Command } from 'commander';
+import { poolStatus } from '../../admin/client/pool-status.js';
 import { plural } from '../../base/plural.js';
 import { formatCompressed } from '../../base/values/compression.js';
 import { formatBytes } from '../../base/values/size.js';
 import { readDefinition } from '../../config/pool-definition.js';
-import { poolStatus } from '../../admin/client/pool-status.js';
-import { jobOf, type JobReport, type StatusReport } from '../../monitoring/api/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
+import { jobOf, type JobReport, type StatusReport } from '../../monitoring/api/status-report.js';
 import { classFields, printClassTable } from '../maintenance/class-status.js';
+import { countText } from '../maintenance/heal.js';
 import type { Context } from '../shared/context.js';
 import { exitCodeOf, exitCodes, failsCheck } from '../shared/exit-codes.js';
-import { printFrontEnd } from './front-end-status.js';
-import { countText } from '../maintenance/heal.js';
 import { healthWord } from '../shared/health.js';
-import { RELEASED_JOB_FIELDS } from '../shared/json.js';
-import { allPools } from './list.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
+import { printFrontEnd } from './front-end-status.js';
+import { allPools } from './list.js';
 import { s3Fields, uploadFields } from './s3-status.js';
 import { scheduleText } from './snapshot-schedule.js';
 

@@ -1,10 +1,11 @@
 /** What `ostraka user`, `group`, `role`, `policy` and `key` share. */
 import { Option, type Command } from 'commander';
-import type { AccountRequest, UserChange } from '../../admin/accounts/account-protocol.js';
-import type { MissingReport } from '../../admin/accounts/account-report.js';
+import type { MissingReport } from '../../admin/accounts/reports.js';
+import type { UserChange } from '../../admin/accounts/users.js';
+import type { ControlRequest } from '../../admin/operations.js';
+import { allPages } from '../../admin/paging.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
-import { allPages } from '../shared/pages.js';
 import { withPool } from '../shared/with-pool.js';
 import { parseOwner, type OwnerArguments } from './common.js';
 
@@ -24,7 +25,7 @@ export function poolCommand(parent: Command, name: string, description: string, 
 }
 
 /** Sends one request, and prints its answer if `--json` was given. */
-export async function send<T extends object>(context: Context, pool: string, request: AccountRequest): Promise<T> {
+export async function send<T extends object>(context: Context, pool: string, request: ControlRequest): Promise<T> {
   const quiet = request.verb.endsWith('-show');
   const answer = (await withPool(context, pool, request.verb.replace('-', ' '), (client) => client.request(request), { quiet })) as T;
   context.output.result({ pool, ...answer });
@@ -32,7 +33,7 @@ export async function send<T extends object>(context: Context, pool: string, req
 }
 
 export function fetchAll<T>(context: Context, pool: string, noun: 'user' | 'group' | 'role' | 'policy' | 'key'): Promise<T[]> {
-  return withPool(context, pool, `${noun} list`, (client) => allPages<T>(client, `${noun}-list`), { quiet: true });
+  return withPool(context, pool, `${noun} list`, (client) => allPages(client, `${noun}-list`) as Promise<T[]>, { quiet: true });
 }
 
 /** The names of policies and groups contain no commas, so one word may list several. */

@@ -1,6 +1,6 @@
 /** The options of `ostraka bucket` for a bucket's policy and public access, and the words for their state. */
 import type { Command } from 'commander';
-import type { BucketAccessReport, BucketReport } from '../../monitoring/api/server-report.js';
+import type { BucketReport, BucketAccessReport } from '../../admin/buckets/reports.js';
 import type { Output } from '../shared/output.js';
 import { formatNames } from './account-command.js';
 import { readDocument } from './policy-document.js';

@@ -1,11 +1,11 @@
 /** The options of `ostraka bucket` for versioning and Object Lock, and the words for their state. */
 import { Option, type Command } from 'commander';
-import { DAY_MS } from '../../base/limits.js';
+import type { VersioningRequest } from '../../admin/buckets/operations.js';
+import type { BucketReport } from '../../admin/buckets/reports.js';
 import { OperatingError } from '../../base/errors.js';
+import { DAY_MS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { parseDuration } from '../../base/values/duration.js';
-import type { VersioningRequest } from '../../admin/control-protocol.js';
-import type { BucketReport } from '../../monitoring/api/server-report.js';
 import { BYPASS_CHOICES, type Bypass } from '../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import type { Output } from '../shared/output.js';

@@ -2,14 +2,15 @@
 import { stat } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
 import { Option, type Command } from 'commander';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
+import type { BucketReport, BucketAccessReport } from '../../admin/buckets/reports.js';
 import { requestStatus } from '../../admin/client/pool-status.js';
+import { allPages } from '../../admin/paging.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { readDefinition } from '../../config/pool-definition.js';
-import type { BucketReport, BucketAccessReport, UploadsSummary } from '../../monitoring/api/server-report.js';
+import type { UploadsSummary } from '../../monitoring/api/server-report.js';
 import { uploadFields } from '../pools/s3-status.js';
 import type { Context } from '../shared/context.js';
-import { allPages } from '../shared/pages.js';
 import { withPool } from '../shared/with-pool.js';
 import { poolCommand } from './account-command.js';
 import { addAccessOptions, parseAccess, printAccess, printAccessChange, type AccessArguments } from './bucket-access.js';
@@ -88,7 +89,7 @@ export function addBucket(program: Command, context: Context): void {
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka bucket list photos\n')
     .action(async (pool: string, options: { json?: boolean }) => {
-      const all = await withPool(context, pool, 'bucket list', (client) => allPages<BucketReport>(client, 'bucket-list'), { quiet: true });
+      const all = await withPool(context, pool, 'bucket list', (client) => allPages(client, 'bucket-list'), { quiet: true });
       if (options.json === true) output.json(all);
       else if (all.length === 0) output.line('There are no buckets. Create one with "ostraka bucket create".');
       else output.table(['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'], all.map(rowOf));

@@ -1,7 +1,7 @@
 /** What the commands for accounts and buckets share: the options for the owner of files, durations, and the form of a date. */
+import { OWNER_ID_MAX } from '../../admin/limits.js';
 import { OperatingError } from '../../base/errors.js';
 import { parseDuration } from '../../base/values/duration.js';
-import { OWNER_ID_MAX } from '../../admin/accounts/account-protocol.js';
 
 /** A duration of more than 100 years is taken for a typing error. */
 const DURATION_MS_MAX = 100 * 365 * 86_400_000;

@@ -1,6 +1,6 @@
 /** `ostraka group`: manages groups of S3 users. */
 import type { Command } from 'commander';
-import type { GroupDetails, GroupReport } from '../../admin/accounts/account-report.js';
+import type { GroupReport, GroupDetails } from '../../admin/accounts/reports.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import { fetchAll, formatNames, namesOption, poolCommand, send, warnOfMissing } from './account-command.js';

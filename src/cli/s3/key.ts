@@ -1,8 +1,8 @@
 /** `ostraka key`: manages the access keys of the S3 API. */
 import type { Command } from 'commander';
+import type { KeyReport, RotationReport, NewKeyReport } from '../../admin/accounts/reports.js';
 import { systemClock } from '../../base/async/clock.js';
 import { formatMoment, parseEnd } from '../../base/values/moment.js';
-import type { KeyReport, NewKeyReport, RotationReport } from '../../admin/accounts/account-report.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import { addUserOptions, fetchAll, parseUserOptions, poolCommand, REUSE_NAME, send, type UserArguments } from './account-command.js';

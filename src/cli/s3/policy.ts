@@ -1,6 +1,6 @@
 /** `ostraka policy`: stores identity policies, and attaches them to users, groups and roles. */
 import type { Command } from 'commander';
-import type { AttachmentReport, Holders, PolicyDetails, PolicyReport } from '../../admin/accounts/account-report.js';
+import type { PolicyDetails, PolicyReport, AttachmentReport, Holders } from '../../admin/accounts/reports.js';
 import type { Context } from '../shared/context.js';
 import { fetchAll, namesOption, poolCommand, send, splitNames } from './account-command.js';
 import { readDocument } from './policy-document.js';

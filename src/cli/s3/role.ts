@@ -1,8 +1,8 @@
 /** `ostraka role`: manages the roles that S3 users can assume through STS. */
 import type { Command } from 'commander';
+import type { RoleReport } from '../../admin/accounts/reports.js';
+import type { ControlRequest } from '../../admin/operations.js';
 import { formatDuration } from '../../base/values/duration.js';
-import type { AccountRequest } from '../../admin/accounts/account-protocol.js';
-import type { RoleReport } from '../../admin/accounts/account-report.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import { fetchAll, formatNames, namesOption, poolCommand, send, warnOfMissing } from './account-command.js';
@@ -40,7 +40,7 @@ function parseRoleOptions({
   trustUser,
   trustGroup,
   maxSession,
-}: RoleArguments): Omit<AccountRequest<'role-create'>, 'verb' | 'name'> {
+}: RoleArguments): Omit<ControlRequest<'role-create'>, 'verb' | 'name'> {
   const sessionSecondsMax = maxSession === undefined ? undefined : parseSeconds('--max-session', maxSession);
   return { policies: policy, trustUsers: trustUser, trustGroups: trustGroup, sessionSecondsMax };
 }

@@ -1,12 +1,12 @@
 /** What `ostraka s3` and `ostraka console` share: the options of a server, and the way in which its settings reach the pool. */
 import { resolve } from 'node:path';
-import { OperatingError } from '../../base/errors.js';
-import { reachDaemon } from '../../admin/socket/control-client.js';
 import { refuseOpenPool, refuseWaitingMount } from '../../admin/client/pool-status.js';
+import type { ControlRequest } from '../../admin/operations.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
+import { OperatingError } from '../../base/errors.js';
 import { nodeNotRunning } from '../../config/cluster-settings.js';
 import { readDefinition } from '../../config/pool-definition.js';
 import { parseListen, type Listening } from '../../config/s3-settings.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 

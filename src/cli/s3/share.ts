@@ -2,11 +2,11 @@
 import { realpath, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { Option, type Command } from 'commander';
+import type { ShareReport } from '../../admin/access/reports.js';
+import type { ObjectPlace } from '../../admin/api/paths.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { formatMoment } from '../../base/values/moment.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import type { ShareReport } from '../../admin/access/reports.js';
-import type { ObjectPlace } from '../../monitoring/api/server-report.js';
 import { PRESIGNED_SECONDS_MAX } from '../../frontend/s3/protocol/limits.js';
 import type { Context } from '../shared/context.js';
 import { withPath } from '../shared/path-on-pool.js';

@@ -1,7 +1,7 @@
 /** `ostraka user`: manages the users of the S3 API. */
 import type { Command } from 'commander';
+import type { UserReport, UserDetails } from '../../admin/accounts/reports.js';
 import { plural } from '../../base/plural.js';
-import type { UserDetails, UserReport } from '../../admin/accounts/account-report.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 import {

@@ -1,19 +1,19 @@
 /** Keeps the commands that work below the file system from removing locked files and held snapshots unnoticed. */
+import type { LocksBelow } from '../../admin/locks/operations.js';
+import { taskPages } from '../../admin/paging.js';
+import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatMoment } from '../../base/values/moment.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
 import type { Folders } from '../../config/folders.js';
 import { findDefinition } from '../../config/pool-definition.js';
-import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
 import { inspectDisks } from '../../pool/members/inspect.js';
 import { PlannedOutages } from '../../pool/members/planned-outages.js';
-import type { LocksBelow } from '../../admin/locks/operations.js';
-import type { OptionalFeature } from '../../disk/identity/features.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import { beginAction } from './audited.js';
 import type { Context } from './context.js';
-import { taskPages } from './snapshot-pages.js';
 import { withPool, type WithPoolOptions } from './with-pool.js';
 
 /** Returns true if the pool's disks record that it has used the feature. It does not open the pool. */
@@ -67,7 +67,7 @@ async function refuseLocks(context: Context, name: string, verb: string): Promis
 
 async function heldSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
   const held: ListedSnapshot[] = [];
-  for await (const { items } of taskPages<ListedSnapshot, number>(client, { verb: 'snapshot-list', sizes: false }))
+  for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false }))
     held.push(...items.filter(({ held_until: until }) => until !== null));
   return held;
 }

@@ -2,15 +2,15 @@
  * Connects a verb to a pool's daemon, whether or not the pool is mounted. If no daemon runs, it starts one without a mount, which exits
  * afterwards. Every verb that works on a whole pool uses it (check, scrub, heal, disk, index export and others).
  */
+import type { StopProgress } from '../../admin/api/host.js';
+import { refuseMountedPool, refuseOpenPool } from '../../admin/client/pool-status.js';
+import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
-import type { StopProgress } from '../../admin/control-protocol.js';
 import { nodeNotRunning } from '../../config/cluster-settings.js';
 import { poolPaths, type Folders } from '../../config/folders.js';
-import { launchDaemon, type Launched } from '../../process/launch.js';
 import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import { refuseMountedPool, refuseOpenPool } from '../../admin/client/pool-status.js';
+import { launchDaemon, type Launched } from '../../process/launch.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
 

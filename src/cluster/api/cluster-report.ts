@@ -1,55 +1,50 @@
 /** The state of a cluster, as `ostraka cluster status --json` prints it. */
+import * as v from 'valibot';
+import { text, flag, count, about, texts, type Infer } from '../../base/data/schemas.js';
 
-export interface EtcdReport {
-  readonly url: string;
-  readonly online: boolean;
-  readonly error: string | null;
-  readonly version: string | null;
-  readonly leader: boolean | null;
-  readonly database_bytes: number | null;
-  /** The alarms that etcd has raised, such as NOSPACE. */
-  readonly alarms: readonly string[];
-}
+export const etcdReportSchema = v.object({
+  url: text,
+  online: flag,
+  error: v.nullable(text),
+  version: v.nullable(text),
+  leader: v.nullable(flag),
+  database_bytes: v.nullable(count),
+  alarms: about('The alarms that etcd has raised, such as NOSPACE.', texts),
+});
+export type EtcdReport = Infer<typeof etcdReportSchema>;
 
-export interface NodeReport {
-  readonly name: string;
-  readonly zone: string | null;
-  readonly address: string;
-  readonly online: boolean;
-  /** This field and the next two are null while the node is offline. */
-  readonly pid: number | null;
-  readonly version: string | null;
-  /** The URL of the node's S3 server. */
-  readonly endpoint: string | null;
-  readonly leads: readonly number[];
-  /** The partitions that the node leads or could take over at once. */
-  readonly up_to_date: readonly number[];
-  /** After a rollback of etcd: the node runs, and the stores have everything that its replicas hold. */
-  readonly halted: boolean;
-}
+export const nodeReportSchema = v.object({
+  name: text,
+  zone: v.nullable(text),
+  address: text,
+  online: flag,
+  pid: about('This field and the next two are null while the node is offline.', v.nullable(count)),
+  version: v.nullable(text),
+  endpoint: about("The URL of the node's S3 server.", v.nullable(text)),
+  leads: v.array(count),
+  up_to_date: about('The partitions that the node leads or could take over at once.', v.array(count)),
+  halted: about('After a rollback of etcd: the node runs, and the stores have everything that its replicas hold.', flag),
+});
+export type NodeReport = Infer<typeof nodeReportSchema>;
 
-export interface PartitionReport {
-  readonly number: number;
-  /** The name under which other commands address the partition. */
-  readonly pool: string;
-  readonly leader: string | null;
-  /** False while the leader is starting. */
-  readonly ready: boolean;
-  /** The process id of the partition's daemon, on the leader's machine. */
-  readonly pid: number | null;
-  /** The node that `ostraka cluster move` chose. */
-  readonly preferred: string | null;
-}
+export const partitionReportSchema = v.object({
+  number: count,
+  pool: about('The name under which other commands address the partition.', text),
+  leader: v.nullable(text),
+  ready: about('False while the leader is starting.', flag),
+  pid: about("The process id of the partition's daemon, on the leader's machine.", v.nullable(count)),
+  preferred: about('The node that `ostraka cluster move` chose.', v.nullable(text)),
+});
+export type PartitionReport = Infer<typeof partitionReportSchema>;
 
-export interface ClusterReport {
-  readonly name: string;
-  readonly encrypted: boolean;
-  readonly lease_seconds: number;
-  /** etcd was rolled back, and the cluster waits for `ostraka recover`. */
-  readonly halted: boolean;
-  /** What is wrong with etcd, each with its remedy. */
-  readonly problems: readonly string[];
-  readonly etcd: readonly EtcdReport[];
-  readonly nodes: readonly NodeReport[];
-  readonly partitions: readonly PartitionReport[];
-}
+export const clusterReportSchema = v.object({
+  name: text,
+  encrypted: flag,
+  lease_seconds: count,
+  halted: about('etcd was rolled back, and the cluster waits for `ostraka recover`.', flag),
+  problems: about('What is wrong with etcd, each with its remedy.', texts),
+  etcd: v.array(etcdReportSchema),
+  nodes: v.array(nodeReportSchema),
+  partitions: v.array(partitionReportSchema),
+});
+export type ClusterReport = Infer<typeof clusterReportSchema>;

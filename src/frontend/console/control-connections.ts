@@ -39,6 +39,10 @@ export class ControlConnections {
     }
   }
 
+  get isClosed(): boolean {
+    return this.#closed;
+  }
+
   end(key: string | symbol): void {
     const connection = this.#open.get(key);
     this.#open.delete(key);

@@ -1,6 +1,7 @@
 /** The first step of every request, which needs no session. In a cluster, the node that has accepted the request takes it. */
 import type { S3Response } from '../s3/api/exchange.js';
 import type { ScreenedRequest } from '../s3/api/site.js';
+import { API_PATH } from './api/messages.js';
 import { digestOf } from './api/secrets.js';
 import type { ConsoleBackend } from './api/server.js';
 import { hasKnownHost, isFromOtherSite, isFromThisMachine } from './origins.js';
@@ -9,6 +10,9 @@ import { errorResponse, textResponse } from './responses.js';
 type Backend = Pick<ConsoleBackend, 'isServing' | 'metrics' | 'metricsTokenSha256'>;
 
 export const isRead = ({ method }: ScreenedRequest): boolean => method === 'GET' || method === 'HEAD';
+
+export const bearerToken = ({ headers }: ScreenedRequest): string | undefined =>
+  /^Bearer +(\S+)$/i.exec(headers.get('authorization') ?? '')?.[1];
 
 export async function refuse(request: ScreenedRequest, status: number, message: string, hint?: string): Promise<S3Response> {
   await request.refuse();
@@ -21,7 +25,7 @@ async function health(request: ScreenedRequest, backend: Backend): Promise<S3Res
 }
 
 async function metrics(request: ScreenedRequest, names: readonly string[], backend: Backend): Promise<S3Response> {
-  const token = /^Bearer +(\S+)$/i.exec(request.headers.get('authorization') ?? '')?.[1];
+  const token = bearerToken(request);
   const hasToken = token !== undefined && digestOf(token) === backend.metricsTokenSha256();
   if (!hasToken && !(isFromThisMachine(request) && hasKnownHost(request, names) && !isFromOtherSite(request)))
     return refuse(request, 401, 'the metrics need a valid bearer token', 'Create one with "ostraka console token".');
@@ -39,6 +43,7 @@ export async function screenRequest(request: ScreenedRequest, names: readonly st
   // A load balancer and Prometheus may know this machine by any name.
   if (path === '/healthz' && isRead(request)) return health(request, backend);
   if (path === '/metrics' && isRead(request)) return metrics(request, names, backend);
-  if (hasKnownHost(request, names)) return undefined;
+  // A browser does not send a bearer token by itself, so another site gains nothing from reaching the admin API.
+  if (path.startsWith(API_PATH) || hasKnownHost(request, names)) return undefined;
   return refuse(request, 403, 'the console does not know this host name', 'Allow it with "ostraka console enable --domain".');
 }

@@ -39,6 +39,7 @@ export async function startConsole(options: ConsoleOptions): Promise<ConsoleServ
     createLink: (user) => sessions.createLink(user),
     close: async () => {
       connections.close();
+      backend.api.close();
       await http.close();
       await files.close();
     },

@@ -1,4 +1,4 @@
-/** Authenticates and routes every request to the console. Only /healthz is answered without credentials. */
+/** Authenticates and routes every request to the console. The admin API checks its own tokens. */
 import * as v from 'valibot';
 import { asOperatingError } from '../../base/errors.js';
 import type { S3Response } from '../s3/api/exchange.js';
@@ -6,7 +6,7 @@ import type { Site, SiteRequest } from '../s3/api/site.js';
 import { S3Error } from '../s3/protocol/errors.js';
 import { parseQuery, parseTarget } from '../s3/protocol/target.js';
 import { JSON_BYTES_MAX, SESSION_SECONDS, SIGN_IN_BYTES_MAX } from './api/limits.js';
-import { INLINE_PARAMETER, S3_TARGET_PARAMETER, TICKET_PARAMETER, TOKEN_HEADER, type SessionReport } from './api/messages.js';
+import { INLINE_PARAMETER, S3_TARGET_PARAMETER, TICKET_PARAMETER, TOKEN_HEADER, type SessionReport, API_PATH } from './api/messages.js';
 import type { Actor, Answer, Call, Route } from './api/route.js';
 import { digestOf } from './api/secrets.js';
 import type { AuditedAction, ConsoleOptions } from './api/server.js';
@@ -63,6 +63,7 @@ export class ConsoleSite implements Site {
     // In a cluster, the node that has accepted the request has screened it.
     const screened = this.options.partition === undefined ? await screenRequest(request, this.#names, this.options.backend) : undefined;
     if (screened !== undefined) return screened;
+    if (path.startsWith(API_PATH)) return this.options.backend.api.answer(request);
     const isPage = path === '/' && isRead(request);
     if (!isPage && isFromOtherSite(request)) return refuse(request, 403, 'the request comes from another site');
     if (path === SESSION_PATH && request.method === 'POST') return this.#signIn(request);

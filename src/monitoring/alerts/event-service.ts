@@ -7,15 +7,15 @@ import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';
-import { EVENT_PAGE_MAX, type AlertTest, type EventPage, type EventRequest } from '../api/event-report.js';
+import type { Pool } from '../../pool/pool.js';
+import type { AlertTest, EventReport } from '../api/event-report.js';
 import type { StatusReport } from '../api/status-report.js';
 import { smartWarning } from '../events/conditions.js';
-import { addEvent, closeTrouble, EventStore, readEventState } from '../events/event-store.js';
-import { withHardware } from '../events/hardware.js';
+import { addEvent, closeTrouble, EventStore, readEventState, type EventState } from '../events/event-store.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
+import { withHardware } from '../events/hardware.js';
 import { STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
 import { DAEMON_TROUBLE, EventTracker, type DamageCounts } from '../events/tracker.js';
-import type { Pool } from '../../pool/pool.js';
 import { Dispatcher, failureNotes } from './dispatcher.js';
 import { STOP_GRACE_MS } from './limits.js';
 import { sendTest } from './send.js';
@@ -142,12 +142,19 @@ export class EventService {
     return { ...status, disks, messages: [...status.messages, ...notes] };
   }
 
-  async handle(request: EventRequest): Promise<EventPage | AlertTest[]> {
-    const { folders, definition } = this.#options;
-    const { events, health } = this.#parts?.store.state ?? (await readEventState(folders, definition));
-    if (request.verb === 'alert-test') return sendTest(folders, definition, request.id, health, this.#stopping.signal);
-    const { after, limit = EVENT_PAGE_MAX } = request;
-    return { items: after === undefined ? events.slice(-limit) : events.filter(({ id }) => id > after).slice(0, limit) };
+  async #state(): Promise<EventState> {
+    return this.#parts?.store.state ?? readEventState(this.#options.folders, this.#options.definition);
+  }
+
+  /** Returns the events that follow the id `after`, or without it the newest ones. */
+  async events(after: number | undefined, limit: number): Promise<EventReport[]> {
+    const { events } = await this.#state();
+    return after === undefined ? events.slice(-limit) : events.filter(({ id }) => id > after).slice(0, limit);
+  }
+
+  /** Sends a test message to one receiver, or to all. */
+  async test(id: number | undefined): Promise<AlertTest[]> {
+    return sendTest(this.#options.folders, this.#options.definition, id, (await this.#state()).health, this.#stopping.signal);
   }
 
   /** The pool must stay open until this resolves. What is not delivered within STOP_GRACE_MS is left to the next daemon. */

@@ -7,8 +7,8 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';
-import type { AlertTest, EventReport } from '../api/event-report.js';
 import { runHelper, type HelperOptions } from '../../process/helper-program.js';
+import type { AlertTest, EventReport } from '../api/event-report.js';
 import { DELIVERY_TIMEOUT_MS } from './limits.js';
 import { findReceiver, readReceivers, shownTarget, type Receiver } from './receivers.js';
 

@@ -1,22 +1,22 @@
 /** The answer to the `traffic` request, and the rates that `ostraka iostat` derives from two such answers. */
+import * as v from 'valibot';
+import { count, decimal, text, flag, type Infer, about } from '../../base/data/schemas.js';
 import { addTraffic, noTraffic, type Traffic, type Transfers } from '../../base/data/traffic.js';
 
-interface TrafficDisk {
-  readonly number: number;
-  readonly path: string;
-  readonly role: 'data' | 'witness';
-  readonly present: boolean;
-}
+const transfers = v.object({ operations: count, bytes: count, ms: decimal });
+const trafficSchema = v.object({ read: transfers, write: transfers, sync: transfers });
+
+const trafficDiskSchema = v.object({ number: count, path: text, role: v.picklist(['data', 'witness']), present: flag });
+type TrafficDisk = Infer<typeof trafficDiskSchema>;
 
 /** The counters since the daemon opened the pool. */
-export interface TrafficSample {
-  /** Differs between any two openings of a pool, whose counters cannot be compared. */
-  readonly session: string;
-  readonly elapsed_ms: number;
-  /** Null if the pool is open without a mount. */
-  readonly front_end: Traffic | null;
-  readonly disks: readonly (TrafficDisk & { readonly traffic: Traffic })[];
-}
+export const trafficSampleSchema = v.object({
+  session: about('Differs between any two openings of a pool, whose counters cannot be compared.', text),
+  elapsed_ms: decimal,
+  front_end: about('Null if the pool is open without a mount.', v.nullable(trafficSchema)),
+  disks: v.array(v.object({ ...trafficDiskSchema.entries, traffic: trafficSchema })),
+});
+export type TrafficSample = Infer<typeof trafficSampleSchema>;
 
 export interface Rate {
   /** The totals in the report's period. */
@@ -79,23 +79,23 @@ export function trafficReport(pool: string, now: TrafficSample, previous: Traffi
 }
 
 /** The load on one front end between two samples. */
-export interface TrafficPoint {
-  readonly read_bytes_per_second: number;
-  readonly write_bytes_per_second: number;
-  /** Requests of every kind. */
-  readonly operations_per_second: number;
-  /** The mean, or null if there was no such request. */
-  readonly read_latency_ms: number | null;
-  readonly write_latency_ms: number | null;
-}
+export const trafficPointSchema = v.object({
+  read_bytes_per_second: decimal,
+  write_bytes_per_second: decimal,
+  operations_per_second: about('Requests of every kind.', decimal),
+  read_latency_ms: about('The mean, or null if there was no such request.', v.nullable(decimal)),
+  write_latency_ms: v.nullable(decimal),
+});
+export type TrafficPoint = Infer<typeof trafficPointSchema>;
 
 /** The answer to the `traffic-history` request: the last ten minutes in steps of two seconds, oldest first. */
-export interface TrafficHistory {
-  readonly samples: readonly {
-    /** Seconds since 1970. */
-    readonly time: number;
-    /** Null while that front end is not running. */
-    readonly mount: TrafficPoint | null;
-    readonly s3: TrafficPoint | null;
-  }[];
-}
+export const trafficHistorySchema = v.object({
+  samples: v.array(
+    v.object({
+      time: about('Seconds since 1970.', decimal),
+      mount: about('Null while that front end is not running.', v.nullable(trafficPointSchema)),
+      s3: v.nullable(trafficPointSchema),
+    }),
+  ),
+});
+export type TrafficHistory = Infer<typeof trafficHistorySchema>;

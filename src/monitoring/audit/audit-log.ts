@@ -4,12 +4,12 @@ import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../frontend/s3/api/audit.js';
-import type { AuditPage, AuditSearchRequest } from '../../admin/access/reports.js';
-import { ownCaller, type Caller } from './caller.js';
 import type { LifecycleAction } from '../../pool/lifecycle/lifecycle-report.js';
+import type { AuditPage } from '../api/audit-page.js';
 import { AdminLog, flushInTime, type Failure } from './admin-log.js';
-import { ControlAudit } from '../../admin/api/control-audit.js';
+import { ownCaller, type Caller } from './caller.js';
 import { FileWriter } from './file-writer.js';
+import type { AuditFilter } from './filter.js';
 import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
 import { LineQueue } from './line-queue.js';
 import { lineText, timeText, type Kind } from './line.js';
@@ -28,10 +28,9 @@ export interface AuditLogOptions {
 }
 
 export class AuditLog implements RequestAudit {
-  readonly control: ControlAudit;
+  readonly admin: AdminLog;
   readonly #options: AuditLogOptions;
   readonly #self = ownCaller();
-  readonly #admin: AdminLog;
   readonly #queues: Readonly<Record<Kind, LineQueue>>;
   #started = false;
 
@@ -51,10 +50,9 @@ export class AuditLog implements RequestAudit {
         limits: () => ({ budgetBytes: sizeBytes() * share, spareBytes: SPARE_BYTES }),
       });
     };
-    this.#admin = new AdminLog(folder, clock, failed, cipher);
-    this.control = new ControlAudit(this.#admin, { uid: this.#self.uid, user: this.#self.user });
+    this.admin = new AdminLog(folder, clock, failed, cipher);
     this.#queues = {
-      admin: this.#admin.queue,
+      admin: this.admin.queue,
       authenticated: queue('authenticated', 1 - UNTRUSTED_SHARE),
       untrusted: queue('untrusted', UNTRUSTED_SHARE),
     };
@@ -81,19 +79,19 @@ export class AuditLog implements RequestAudit {
 
   /** Records an administrative action that is no control request. Resolves when the line is durable. */
   recordAction(caller: Caller, operation: string, details: Readonly<Record<string, unknown>>, outcome: Failure | 'ok'): Promise<void> {
-    return this.#admin.record(this.#admin.begin(caller, operation, details), outcome);
+    return this.admin.record(this.admin.begin(caller, operation, details), outcome);
   }
 
   /** Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be missing. */
   recordStart(details: Readonly<Record<string, unknown>>): void {
     this.#started = true;
-    void this.#admin.record(this.#admin.begin(this.#self, 'daemon-start', details), 'ok');
+    void this.admin.record(this.admin.begin(this.#self, 'daemon-start', details), 'ok');
   }
 
   /** @throws OperatingError if a file cannot be read */
-  search({ filter, from }: AuditSearchRequest): Promise<AuditPage> {
+  search(filter: AuditFilter, from: AuditPage['next'] | undefined): Promise<AuditPage> {
     const { folder, clock, cipher } = this.#options;
-    return new AuditSearch(folder, filter, clock, cipher).page(from);
+    return new AuditSearch(folder, filter, clock, cipher).page(from ?? undefined);
   }
 
   /** The number of lines that were dropped since the daemon started. */
@@ -112,7 +110,7 @@ export class AuditLog implements RequestAudit {
     // The request that has stopped the daemon is about to add its line.
     await clock.yield();
     if (this.#started)
-      void this.#admin.record(this.#admin.begin({ uid: this.#self.uid, user: this.#self.user, pid: this.#self.pid }, 'daemon-exit'), 'ok');
+      void this.admin.record(this.admin.begin({ uid: this.#self.uid, user: this.#self.user, pid: this.#self.pid }, 'daemon-exit'), 'ok');
     this.#started = false;
     await flushInTime(clock, Object.values(this.#queues));
   }

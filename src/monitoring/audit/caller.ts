@@ -1,11 +1,11 @@
 /**
- * The message in which a command introduces itself, for the audit log. It precedes the first request that is recorded, and is answered like
- * a request. A daemon of an earlier version refuses it with EPROTO, which the command ignores.
+ * The message in which a command introduces itself, for the audit log. It precedes the first request, and is answered like a request.
+ * A daemon of an earlier version refuses it with EPROTO, which the command ignores.
  */
 import { userInfo } from 'node:os';
 import * as v from 'valibot';
-import { crashOnBug } from '../../base/errors.js';
 import { integer } from '../../base/data/schemas.js';
+import { crashOnBug } from '../../base/errors.js';
 import { ownUid } from '../../config/folders.js';
 
 export const callerSchema = v.object({
@@ -16,15 +16,17 @@ export const callerSchema = v.object({
   sudoUser: v.optional(v.string()),
   /** The path that was typed, for the requests that name only its inode. */
   path: v.optional(v.string()),
-  /** The address of the browser, for a request through the console. */
+  /** The address of the client, for a request through the console or the HTTP API. */
   address: v.optional(v.string()),
 });
 
 export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
 
-/** Describes this process. It reads the user database, so a daemon calls it only once. */
+let own: Caller | undefined;
+
+/** Describes this process. Only the first call reads the user database. */
 export function ownCaller(): Caller {
-  return { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER };
+  return (own ??= { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER });
 }
 
 function ownName(): string | undefined {

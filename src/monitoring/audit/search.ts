@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { crashOnBug } from '../../base/errors.js';
-import type { AuditPage } from '../../admin/access/reports.js';
+import type { AuditPage } from '../api/audit-page.js';
 import { FileReader, START, type Position, type StoredLine } from './file-reader.js';
 import { droppedBy, matches, type AuditFilter, type FoundLine } from './filter.js';
 import { FOLLOW_POLL_MS, PAGE_BYTES_MAX, PAGE_LINES_MAX, PAGE_READS_MAX } from './limits.js';

@@ -15,8 +15,8 @@ import { integer } from '../../base/data/schemas.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { printable } from '../../base/printable.js';
-import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
 import { ensureFolder, replacePrivateFile, type Folders, type PoolIdentity } from '../../config/folders.js';
+import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
 import { SEVERITIES, type EventReport, type Severity } from '../api/event-report.js';
 import { EVENTS_MAX, MESSAGE_CHARACTERS_MAX } from './limits.js';
 

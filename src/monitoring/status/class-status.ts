@@ -5,15 +5,15 @@ import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
+import type { CountedContents } from '../../pool/jobs/disk-contents.js';
+import { describeNeed, disksOfClass, usesDisk } from '../../pool/members/class-disks.js';
+import type { Pool } from '../../pool/pool.js';
 import { votersOf } from '../../quorum/change-membership.js';
-import type { AwaitingReport, ClassDescription, ClassesStatus, ClassReport } from '../api/class-report.js';
+import type { AwaitingReport, ClassDescription, ClassReport, Survival } from '../api/class-report.js';
 import type { VoterReport } from '../api/status-report.js';
 import type { DamagedBlobs } from '../health/known-damage.js';
 import { isLost, type ClassFacts, type DiskFacts } from '../health/verdict.js';
-import type { CountedContents } from '../../pool/jobs/disk-contents.js';
 import { AWAITING_FILES_COUNTED } from '../limits.js';
-import { describeNeed, disksOfClass, usesDisk } from '../../pool/members/class-disks.js';
-import type { Pool } from '../../pool/pool.js';
 
 export function describeClass({ settings }: Pool, row: ClassRow): ClassDescription {
   const compression = formatCompression(row.number === 0 ? settings.compressionLevel : row.compressionLevel);
@@ -25,6 +25,12 @@ export function indexSurvives(membership: Membership): number {
   // The voter of a cluster's partition is etcd. Its log continues a checkpoint that is on m + 1 stores.
   if (membership.members.some(({ voter, directory }) => voter && isStoreAddress(directory))) return membership.m;
   return votersOf(membership).acknowledgements - 1;
+}
+
+interface ClassesStatus {
+  readonly classes: readonly ClassReport[];
+  readonly index: Survival;
+  readonly awaiting_conversion: AwaitingReport;
 }
 
 /** What the report of the pool has found out already. */

@@ -1,25 +1,24 @@
 /** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { parseCode } from '../../base/values/code.js';
+import { isBeingDestroyed } from '../../config/destroy-record.js';
+import type { Folders } from '../../config/folders.js';
+import { following, type PoolDefinition } from '../../config/pool-definition.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { isEncrypted } from '../../disk/identity/superblock.js';
 import { placeOpener } from '../../disk/places.js';
-import { votersOf } from '../../quorum/change-membership.js';
-import { isBeingDestroyed } from '../../config/destroy-record.js';
-import type { Folders } from '../../config/folders.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../../pool/members/devices.js';
+import { indexRisks } from '../../pool/members/index-risks.js';
+import { inspectDisks, newestMembership, type Inspected } from '../../pool/members/inspect.js';
+import { PlannedOutages, takenOffline } from '../../pool/members/planned-outages.js';
+import { findForeignDisks } from '../../pool/pool-disks.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import { s3Report, consoleReport } from '../api/server-report.js';
+import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport, withOutage } from '../api/status-report.js';
 import { readEventState } from '../events/event-store.js';
 import { identifyDevice, remembering, withHardware } from '../events/hardware.js';
 import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
-import { inspectDisks, newestMembership, type Inspected } from '../../pool/members/inspect.js';
-import { following, type PoolDefinition } from '../../config/pool-definition.js';
-import { consoleReport } from '../api/console-protocol.js';
-import { s3Report } from '../api/server-report.js';
-import { findForeignDisks } from '../../pool/pool-disks.js';
-import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport } from '../api/status-report.js';
-import { PlannedOutages, takenOffline, withOutage } from '../../pool/members/planned-outages.js';
-import { indexRisks } from '../../pool/members/index-risks.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;
 

@@ -1,8 +1,8 @@
 /** Fills in the status of an open pool. */
-import { DecodeError } from '../../base/data/bytes.js';
 import { systemClock } from '../../base/async/clock.js';
+import { DecodeError } from '../../base/data/bytes.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../base/data/ids.js';
-import type { OperatingError } from '../../base/errors.js';
+import { type OperatingError, ignoreFailure } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
 import type { SetMember } from '../../disk/disk-set.js';
@@ -11,20 +11,16 @@ import type { DrainResult } from '../../durability/repair/drain.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import { keepsUnknown } from '../../durability/space/orphans.js';
 import { diskLevel } from '../../durability/survey/survey.js';
-import { votersOf } from '../../quorum/change-membership.js';
-import { SERVE } from '../../process/launch.js';
-import type { StopProgress } from '../../admin/control-protocol.js';
 import type { CountedContents } from '../../pool/jobs/disk-contents.js';
-import type { FrontEndReport } from '../api/front-end-report.js';
+import { activePeriods } from '../../pool/jobs/snapshot-schedule.js';
+import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../../pool/members/devices.js';
-import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
-import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
-import { deriveHealth, type DiskFacts } from '../health/verdict.js';
-import type { MountOptions } from '../../config/mount-options.js';
-import { compressionReport } from '../api/compression-report.js';
-import type { S3Report } from '../api/server-report.js';
-import type { SnapshotsStatus } from '../../admin/snapshots/reports.js';
+import { indexRisks } from '../../pool/members/index-risks.js';
 import type { Pool } from '../../pool/pool.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import { compressionReport } from '../api/compression-report.js';
+import type { FrontEndReport } from '../api/front-end-report.js';
+import type { S3Report } from '../api/server-report.js';
 import {
   jobReport,
   reasonWithoutPath,
@@ -33,10 +29,13 @@ import {
   type DiskReport,
   type StatusReport,
   type VoterReport,
+  type SnapshotsStatus,
+  withOutage,
 } from '../api/status-report.js';
-import { withOutage } from '../../pool/members/planned-outages.js';
+import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
+import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
+import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { reportClasses } from './class-status.js';
-import { indexRisks } from '../../pool/members/index-risks.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -348,21 +347,23 @@ function notes(
   return found;
 }
 
-/**
- * Reports what remains to be written before the pool is closed.
- * @param pool undefined if it is not open yet
- */
-export function reportStop(
-  pool: Pool | undefined,
-  step: StopProgress['step'],
-  { mountpoint, mountOptions, work }: Pick<ReportOptions, 'mountpoint' | 'work'> & { readonly mountOptions: MountOptions },
-): StopProgress {
+export async function reportSnapshots({ namespace: { snapshots } }: Pool, scheduler: SnapshotScheduler): Promise<SnapshotsStatus> {
+  const schedule = await scheduler.schedule().catch(ignoreFailure);
+  const isSet = schedule !== undefined && activePeriods(schedule).length > 0;
+  return { count: snapshots.all().length, bytes: snapshots.savedBytes, deleting: snapshots.deleting, schedule: isSet ? schedule : null };
+}
+
+/** Reports what remains to be written before the pool is closed. */
+export function reportUnwritten({
+  namespace,
+  storage,
+  log,
+  diskSet,
+}: Pool): Record<'dirty_bytes' | 'unsynced_bytes' | 'changes', number> & { late_disks: string[] } {
   return {
-    step,
-    opened_for: mountpoint !== undefined ? 'mount' : work === SERVE ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
-    dirty_bytes: pool?.namespace.status().dirtyBytes ?? 0,
-    unsynced_bytes: pool?.storage.unsyncedBytes ?? 0,
-    changes: pool === undefined ? 0 : Math.max(0, pool.log.head.position - pool.log.durablePosition),
-    late_disks: (pool?.diskSet.members() ?? []).filter(({ state }) => state === 'suspect').map(({ member }) => member.directory),
+    dirty_bytes: namespace.status().dirtyBytes,
+    unsynced_bytes: storage.unsyncedBytes,
+    changes: Math.max(0, log.head.position - log.durablePosition),
+    late_disks: diskSet.members().flatMap(({ state, member }) => (state === 'suspect' ? [member.directory] : [])),
   };
 }

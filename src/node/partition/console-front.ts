@@ -1,10 +1,6 @@
-/**
- * What the console needs in a cluster, where the daemon of partition 0 runs it for all nodes. The operator's requests go to the node, as
- * those of a command do. A user's request for a bucket of another partition is signed with the user's key and sent to that partition.
- */
+/** Signs the request of a console's user for a bucket of another partition with the user's key, and sends it to that partition. */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
 import type { Peers } from '../../cluster/peers/peers.js';
 import type { ConnectionPool } from '../../cluster/routing/connection-pool.js';
 import { Forwarding, type StreamedBody } from '../../cluster/routing/forwarding.js';
@@ -12,30 +8,6 @@ import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { signHeaders, type Signing } from '../../frontend/s3/auth/presign.js';
 import type { Target } from '../../frontend/s3/protocol/target.js';
-import { ControlClient } from '../../admin/socket/control-client.js';
-import type { Caller } from '../../monitoring/audit/caller.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
-
-export class NodeControl {
-  /** A paged task belongs to a connection. */
-  readonly #clients = new WeakMap<AbortSignal, Promise<ControlClient | undefined>>();
-
-  /** @param socket the node's control socket for partition 0 */
-  constructor(private readonly socket: string) {}
-
-  /** @param connection aborts when no further request will follow @throws OperatingError */
-  async request(request: ControlRequest, connection: AbortSignal, caller: Caller): Promise<unknown> {
-    const known = this.#clients.get(connection);
-    const connecting = known ?? ControlClient.connect(this.socket);
-    this.#clients.set(connection, connecting);
-    const client = await connecting;
-    if (client === undefined) throw new OperatingError('ECONNRESET', 'the node is shutting down');
-    if (connection.aborted) client.close();
-    else if (known === undefined) connection.addEventListener('abort', () => client.close());
-    client.caller ??= caller;
-    return client.request(request);
-  }
-}
 
 /** These are the console's credentials, describe the browser's connection, or are replaced. */
 const NOT_FORWARDED =

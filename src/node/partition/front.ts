@@ -2,14 +2,19 @@
  * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
  * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
  */
+import type { RestOfCluster } from '../../admin/api/host.js';
+import type { AnyRequest, Asked } from '../../admin/api/operation.js';
+import { ControlClient } from '../../admin/socket/control-client.js';
+import { ControlRelay } from '../../admin/socket/control-relay.js';
 import { must } from '../../base/assert.js';
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
+import { partitionName } from '../../cluster/api/partition-name.js';
 import type { FileServer } from '../../cluster/files/file-server.js';
 import { FILES_SERVICE } from '../../cluster/files/protocol.js';
 import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
@@ -20,6 +25,7 @@ import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/p
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
 import type { Peers } from '../../cluster/peers/peers.js';
 import { ConnectionPool } from '../../cluster/routing/connection-pool.js';
+import { formatListen } from '../../config/s3-settings.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import { Misdirected, type BucketSummary, type OtherPartitions, type PartitionServing } from '../../frontend/s3/api/partition.js';
 import type { S3Server, S3ServerOptions } from '../../frontend/s3/api/server.js';
@@ -29,12 +35,7 @@ import { createsBucket, type Target } from '../../frontend/s3/protocol/target.js
 import { startS3Server } from '../../frontend/s3/server.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
-import { formatListen } from '../../config/s3-settings.js';
-import { isAccountRequest } from '../../admin/accounts/account-protocol.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
-import { pageOf, type BucketReport, type Page } from '../../monitoring/api/server-report.js';
-import { forwardForUser, NodeControl } from './console-front.js';
-import { bucketOfRequest, partitionOfRequest } from './control-routing.js';
+import { forwardForUser } from './console-front.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 
 export interface PartitionFrontOptions {
@@ -47,8 +48,8 @@ export interface PartitionFrontOptions {
   readonly socketOf: (service: string) => string;
   /** The URL of this node's router. By default it is made from the S3 settings. */
   readonly publicUrl?: string | undefined;
-  /** The node's control socket for partition 0. */
-  readonly nodeSocket: string;
+  /** Returns the node's control socket for a partition. */
+  readonly nodeSocket: (partition: number) => string;
   readonly refusal?: PartitionServing['refusal'];
   readonly log: Log;
 }
@@ -59,7 +60,7 @@ interface Parts {
   /** Resolves when all that was committed is durable. */
   readonly durable: () => Promise<void>;
   /** Answers a control request from this partition alone. */
-  readonly control: (request: ControlRequest) => Promise<unknown>;
+  readonly control: (request: AnyRequest) => Promise<unknown>;
 }
 
 /** What the leaders ask each other. */
@@ -67,12 +68,20 @@ interface Methods extends SourceMethods {
   accounts(nothing: undefined): Promise<AccountsCopy>;
   buckets(nothing: undefined): Promise<BucketSummary[]>;
   bucket(name: string): Promise<Bucket | undefined>;
-  control(request: ControlRequest): Promise<unknown>;
+  control(request: AnyRequest): Promise<unknown>;
 }
 
-export class PartitionFront {
-  /** It carries the requests of the console's operator. */
-  readonly node: NodeControl;
+/** Returns undefined if the partition that was asked is the right one, or can find that itself. @throws OperatingError */
+export async function partitionOf({ operation: { route }, request }: Asked, map: Pick<BucketMap, 'lookUp'>): Promise<number | undefined> {
+  if (route === 'accounts') return 0;
+  const bucket = typeof route === 'object' && 'bucket' in route ? route.bucket(request) : undefined;
+  return bucket === undefined ? undefined : map.lookUp(bucket);
+}
+
+export class PartitionFront implements RestOfCluster {
+  readonly partition: number;
+  /** It carries the requests of the console's operator and of the HTTP API, which go to the node as those of a command do. */
+  readonly node: ControlRelay;
   readonly #connections: ConnectionPool;
   readonly #options: PartitionFrontOptions;
   readonly #map: BucketMap;
@@ -93,7 +102,11 @@ export class PartitionFront {
     const { partitions } = peers.view;
     this.#options = options;
     this.#map = new BucketMap({ kv, partitions, masterKey });
-    this.node = new NodeControl(options.nodeSocket);
+    this.partition = leadership.partition;
+    this.node = new ControlRelay(
+      async (partition) =>
+        (await ControlClient.connect(options.nodeSocket(partition))) ?? refuse('ECONNRESET', 'the node is shutting down'),
+    );
     this.#connections = new ConnectionPool(peers, 's3');
     this.#caller = new Caller(peers);
     this.#others = Array.from({ length: partitions }, (_, number) => number).filter((number) => number !== leadership.partition);
@@ -175,30 +188,28 @@ export class PartitionFront {
     this.#connections.close();
   }
 
-  /** Answers a control request for the entire cluster. @param local answers it from this partition alone */
-  async control(request: ControlRequest, local: () => Promise<unknown>): Promise<unknown> {
-    const lists = request.verb === 'bucket-list' || request.verb === 'lifecycle-list';
-    if (!lists && !isAccountRequest(request) && bucketOfRequest(request) === undefined) return local();
-    const own = this.#options.leadership.partition;
-    // A bucket that is created in a partition other than 0, or for a directory, stays there.
-    const places = request.verb === 'bucket-create' && request.directory === undefined && own === 0;
-    const partition = (await partitionOfRequest(request, this.#map)) ?? (places ? await this.#emptiest() : own);
-    if (partition !== own) return this.#caller.call(partition, 'control', request, false);
-    if (request.verb === 'user-delete') await this.#checkOwnsNothing(request.name);
-    const answer = await this.#answerLocally(request, local);
-    if (lists) return this.#joinLists(request, answer);
-    if (request.verb !== 'user-show') return answer;
-    const details = answer as { readonly buckets: readonly string[] };
-    return { ...details, buckets: [...details.buckets, ...(await this.#bucketsOf(request.name))].sort() };
+  /** Answers a control request for the entire cluster, as its route says. @param local answers it from this partition alone */
+  async control(call: Asked, local: () => Promise<unknown>): Promise<unknown> {
+    const [{ route }, request] = [call.operation, call.request];
+    if (route === undefined || route === 'stores') return local();
+    if (route !== 'accounts' && 'merge' in route) {
+      const own = await this.#answerLocally(local);
+      return route.merge([own, ...(await Promise.all(this.#others.map((each) => this.#caller.call(each, 'control', request))))], request);
+    }
+    // A bucket that is created in a partition other than 0 stays there.
+    const places = route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
+    const partition = (await partitionOf(call, this.#map)) ?? (places ? await this.#emptiest() : this.partition);
+    return partition === this.partition ? this.#answerLocally(local) : this.#caller.call(partition, 'control', request, false);
   }
 
-  async #answerLocally({ verb }: ControlRequest, local: () => Promise<unknown>): Promise<unknown> {
+  /** Returns the number of the other partition whose pool has this name, if there is one. */
+  partitionNamed(pool: string, cluster: string): number | undefined {
+    return this.#others.find((partition) => partitionName(cluster, partition) === pool);
+  }
+
+  async #answerLocally(local: () => Promise<unknown>): Promise<unknown> {
     await this.#copied?.refresh();
-    const answer = await this.#confirmed(local());
-    const located = (report: unknown): BucketReport => ({ ...(report as BucketReport), partition: this.#options.leadership.partition });
-    if (verb !== 'bucket-list') return verb.startsWith('bucket-') ? located(answer) : answer;
-    const { items, next } = answer as Page<BucketReport>;
-    return { items: items.map(located), next };
+    return this.#confirmed(local());
   }
 
   /** Returns the partition for a new bucket. Only partition 0 calls this. */
@@ -210,28 +221,8 @@ export class PartitionFront {
     return candidates[counts.indexOf(Math.min(...counts))] ?? 0;
   }
 
-  async #joinLists(request: ControlRequest, own: unknown): Promise<unknown> {
-    const answers = [own, ...(await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'control', request))))];
-    if (request.verb !== 'bucket-list') return (answers as string[][]).flat().sort();
-    const pages = answers as Page<BucketReport>[];
-    const { items, next } = pageOf(
-      pages.flatMap((page) => page.items),
-      ({ bucket }) => bucket,
-      request.after,
-    );
-    return { items, next: next ?? (pages.some((page) => page.next !== null) ? items.at(-1)?.bucket : null) };
-  }
-
-  async #bucketsOf(user: string): Promise<string[]> {
+  async bucketsOf(user: string): Promise<string[]> {
     return (await this.#otherBuckets()).flatMap(({ name, owner }) => (owner === user ? [name] : []));
-  }
-
-  async #checkOwnsNothing(user: string): Promise<void> {
-    const [first, ...rest] = user === '' ? [] : await this.#bucketsOf(user);
-    if (first === undefined) return;
-    throw new OperatingError('EBUSY', `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`, {
-      hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
-    });
   }
 
   async #prepare(bucket: string): Promise<void> {
@@ -288,7 +279,7 @@ export class PartitionFront {
       accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
       buckets: () => this.#confirmed(Promise.resolve(summaries())),
       bucket: (name) => this.#confirmed(Promise.resolve(store.buckets.get(name))),
-      control: (request) => this.#answerLocally(request, () => control(request)),
+      control: (request) => this.#answerLocally(() => control(request)),
     };
   }
 }

@@ -1,6 +1,6 @@
 /** The messages between a node and the daemon of a partition, over Node's IPC channel. The node stops the daemon with SIGTERM. */
 import * as v from 'valibot';
-import { errorSchema } from '../../admin/control-protocol.js';
+import { errorSchema } from '../../process/error-message.js';
 
 /** The node's only message. `revision` identifies the leadership. */
 export const assignmentSchema = v.object({ pool: v.string(), revision: v.number() });

@@ -7,7 +7,7 @@ import type { Log } from '../../base/log.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeSetting, encodeSetting, settingKey } from '../../index/schema/pool-rows.js';
 import type { SnapshotStore } from '../../namespace/api/snapshots.js';
-import { SCHEDULE_COUNT_MAX } from '../../admin/control-protocol.js';
+import { SCHEDULE_COUNT_MAX } from '../limits.js';
 import { expired, formatSchedule, isDue, NO_SCHEDULE, parseSchedule, PERIODS, timeName, type Schedule } from './snapshot-schedule.js';
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. A failed round is repeated at this interval too. */

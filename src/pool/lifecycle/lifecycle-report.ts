@@ -1,75 +1,49 @@
-/**
- * The control requests of `ostraka lifecycle` and `ostraka upload`, and their answers, whose field names are stable. Rules travel as the AWS
- * CLI's JSON, and times are seconds since 1970.
- */
+/** Lifecycle rules and what their passes do, as `--json` prints them. The field names are stable. Rules have the AWS CLI's JSON. */
 import * as v from 'valibot';
-import { integer } from '../../base/data/schemas.js';
-import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
-import type { Action } from '../../frontend/s3/lifecycle/pass.js';
+import { integer, text, count, about, type Infer, flag } from '../../base/data/schemas.js';
+import { ruleSchema } from '../../frontend/s3/lifecycle/configuration.js';
 
-const bucket = v.string();
-const cursor = v.strictObject({ prefix: integer(0), key: v.string(), id: v.optional(integer(0)), noncurrent: integer(0) });
-/** With `merge`, the rules of `document` replace those with their IDs, and the others stay. */
-const change = { document: v.optional(v.string()), merge: v.optional(v.boolean()) };
-/** A dry run may try a change of the rules, or another time. */
-const run = { bucket, dryRun: v.optional(v.strictObject({ ...change, atMs: v.optional(integer(0)) })) };
-
-export const lifecycleRequestSchemas = [
-  /** Returns the names of the buckets that have rules, and with `withUploads` of those whose uploads can expire. → string[] */
-  v.strictObject({ verb: v.literal('lifecycle-list'), withUploads: v.optional(v.literal(true)) }),
-  /** → LifecycleReport */
-  v.strictObject({ verb: v.literal('lifecycle-show'), bucket }),
-  /** Stores `document`, or removes the rule `remove`. With neither, it removes all rules. → LifecycleReport */
-  v.strictObject({ verb: v.literal('lifecycle-set'), bucket, ...change, remove: v.optional(v.string()) }),
-  /** Takes the first step of a pass. → LifecycleStep */
-  v.strictObject({ verb: v.literal('lifecycle-run'), ...run }),
-  /** Takes the next one. → LifecycleStep */
-  v.strictObject({ verb: v.literal('lifecycle-step'), ...run, next: cursor }),
-] as const;
-
-export type LifecycleRequest = v.InferOutput<(typeof lifecycleRequestSchemas)[number]>;
-
-export function isLifecycleRequest(request: { readonly verb: string }): request is LifecycleRequest {
-  return request.verb.startsWith('lifecycle-');
-}
+export const cursorSchema = v.strictObject({ prefix: integer(0), key: text, id: v.optional(integer(0)), noncurrent: integer(0) });
 
 /** The totals of a pass. */
-export interface LifecycleTotals {
-  examined: number;
-  /** Current versions that were deleted, noncurrent ones and delete markers that were removed. */
-  expired: number;
-  removed: number;
-  removed_markers: number;
-  transitioned: number;
-  aborted: number;
-  failed: number;
-}
+export const lifecycleTotalsSchema = v.object({
+  examined: count,
+  expired: about('Current versions that were deleted, noncurrent ones and delete markers that were removed.', count),
+  removed: count,
+  removed_markers: count,
+  transitioned: count,
+  aborted: count,
+  failed: count,
+});
+export type LifecycleTotals = v.InferOutput<typeof lifecycleTotalsSchema>;
 
-export interface LifecycleReport {
-  readonly bucket: string;
-  readonly rules: readonly Rule[];
+export const lifecycleReportSchema = v.object({
+  bucket: text,
+  rules: v.array(ruleSchema),
   /** The last complete pass that this daemon has made by itself. Its time is in seconds since 1970. */
-  readonly last_pass: (LifecycleTotals & { readonly ended_at: number }) | null;
-}
+  last_pass: v.nullable(v.object({ ...lifecycleTotalsSchema.entries, ended_at: count })),
+});
+export type LifecycleReport = Infer<typeof lifecycleReportSchema>;
 
-export interface LifecycleAction {
-  readonly bucket: string;
-  readonly action: Action['action'];
-  readonly key: string;
-  /** The id of the version or upload. */
-  readonly id: string | null;
-  readonly size: number;
-  readonly rule: string;
-  readonly storage_class: string | null;
-  readonly error: string | null;
-}
+export const lifecycleActionSchema = v.object({
+  bucket: text,
+  action: v.picklist(['expire', 'remove', 'remove-marker', 'transition', 'abort']),
+  key: text,
+  id: about('The id of the version or upload.', v.nullable(text)),
+  size: count,
+  rule: text,
+  storage_class: v.nullable(text),
+  error: v.nullable(text),
+});
+export type LifecycleAction = Infer<typeof lifecycleActionSchema>;
 
-export interface LifecycleStep {
-  readonly actions: readonly LifecycleAction[];
-  readonly examined: number;
-  readonly next?: v.InferOutput<typeof cursor> | undefined;
-  readonly done: boolean;
-}
+export const lifecycleStepSchema = v.object({
+  actions: v.array(lifecycleActionSchema),
+  examined: count,
+  next: v.optional(cursorSchema),
+  done: flag,
+});
+export type LifecycleStep = Infer<typeof lifecycleStepSchema>;
 
 export const noTotals = (): LifecycleTotals => ({
   examined: 0,
@@ -92,34 +66,4 @@ const TOTAL_OF = {
 export function addStep(totals: LifecycleTotals, { actions, examined }: LifecycleStep): void {
   totals.examined += examined;
   for (const { action, error } of actions) totals[error === null ? TOTAL_OF[action] : 'failed']++;
-}
-
-const uploadCursor = v.strictObject({ key: v.string(), id: v.optional(integer(0)) });
-
-export const uploadRequestSchemas = [
-  /** Lists the unfinished multipart uploads of a bucket. → UploadPage */
-  v.strictObject({ verb: v.literal('upload-list'), bucket, prefix: v.string(), from: v.optional(uploadCursor) }),
-  /** Aborts one, unless it has been active within `idleMs`, which gives EBUSY. → UploadReport */
-  v.strictObject({ verb: v.literal('upload-abort'), bucket, key: v.string(), id: v.string(), idleMs: v.optional(integer(0)) }),
-] as const;
-
-export type UploadRequest = v.InferOutput<(typeof uploadRequestSchemas)[number]>;
-
-export interface UploadReport {
-  readonly bucket: string;
-  readonly key: string;
-  readonly id: string;
-  /** The user who started it, or null for an anonymous request. */
-  readonly initiator: string | null;
-  readonly started_at: number;
-  /** When it was started or last received a part. While a part is arriving, that is now. */
-  readonly active_at: number;
-  readonly parts: number;
-  readonly bytes: number;
-}
-
-export interface UploadPage {
-  readonly items: readonly UploadReport[];
-  /** The value of `from` for the next page, or null after the last page. */
-  readonly next: v.InferOutput<typeof uploadCursor> | null;
 }

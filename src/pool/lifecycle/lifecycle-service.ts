@@ -3,21 +3,27 @@
  * service also answers `ostraka lifecycle`. The buckets take their steps in rotation, so that a large one delays no other.
  * Progress is kept only in memory: a new daemon starts again.
  */
-import { DAY_MS } from '../../base/limits.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { LIFECYCLE_SETTING } from '../../frontend/s3/api/lifecycle.js';
 import type { Activity } from '../../namespace/api/activity.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
 import { bucketNamed } from './bucket-names.js';
-import { addStep, noTotals } from './lifecycle-report.js';
 import { ClockWatch } from './clock-watch.js';
+import {
+  addStep,
+  noTotals,
+  type LifecycleAction,
+  type LifecycleReport,
+  type LifecycleStep,
+  type LifecycleTotals,
+} from './lifecycle-report.js';
 import type * as rules from './lifecycle-rules.js';
-import type { LifecycleAction, LifecycleReport, LifecycleRequest, LifecycleStep, LifecycleTotals } from './lifecycle-report.js';
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. This is also the time to take back a wrong rule. */
 const POLL_MS = 60_000;
@@ -174,17 +180,24 @@ export class LifecycleService {
     return step;
   }
 
-  async handle(request: LifecycleRequest): Promise<LifecycleReport | LifecycleStep | string[]> {
-    if (request.verb === 'lifecycle-list') return request.withUploads === true ? this.#withWork(Infinity) : this.#withRules();
+  /** Lists the buckets that have rules, and with `withUploads` those whose uploads can expire. */
+  async buckets(withUploads: boolean): Promise<string[]> {
+    return withUploads ? this.#withWork(Infinity) : this.#withRules();
+  }
+
+  /** Takes a step of a pass for the operator, by default the first. */
+  step(name: string, dryRun: DryRun, cursor?: LifecycleStep['next']): Promise<LifecycleStep> {
+    return this.#lock.enqueue(() => this.#step(bucketNamed(this.#options.store, name), dryRun, cursor));
+  }
+
+  /** Applies a change, if there is one, and reports the rules of a bucket. */
+  async rules(name: string, change?: rules.RuleChange): Promise<LifecycleReport> {
     const { store } = this.#options;
     const { changedConfiguration, storedConfiguration } = await loadRules();
     return this.#lock.enqueue(async () => {
-      const bucket = bucketNamed(store, request.bucket);
-      if (request.verb === 'lifecycle-run') return this.#step(bucket, request.dryRun, undefined);
-      if (request.verb === 'lifecycle-step') return this.#step(bucket, request.dryRun, request.next);
-      const configuration = request.verb === 'lifecycle-set' ? changedConfiguration(store, bucket, request) : storedConfiguration(bucket);
-      if (request.verb === 'lifecycle-set')
-        await store.buckets.configure(bucket, LIFECYCLE_SETTING, configuration && JSON.stringify(configuration));
+      const bucket = bucketNamed(store, name);
+      const configuration = change ? changedConfiguration(store, bucket, change) : storedConfiguration(bucket);
+      if (change) await store.buckets.configure(bucket, LIFECYCLE_SETTING, configuration && JSON.stringify(configuration));
       const { totals, endedMs } = this.#lastPasses.get(bucket.name) ?? {};
       const last = totals && endedMs !== undefined ? { ...totals, ended_at: Math.floor(endedMs / 1000) } : null;
       return { bucket: bucket.name, rules: configuration?.Rules ?? [], last_pass: last };
@@ -192,7 +205,8 @@ export class LifecycleService {
   }
 }
 
-type DryRun = Extract<LifecycleRequest, { verb: 'lifecycle-run' }>['dryRun'];
+/** A dry run may try a change of the rules, or another time. */
+export type DryRun = (Omit<rules.RuleChange, 'remove'> & { readonly atMs?: number | undefined }) | undefined;
 
 /** A pass that takes longer than a day is completed first, or it would never reach the last keys. */
 function isOutdated({ startedMs, endedMs, failure }: Progress, nowMs: number): boolean {

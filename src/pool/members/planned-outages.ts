@@ -11,12 +11,11 @@ import { dirname, join } from 'node:path';
 import { Mutex } from '../../base/async/mutex.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import type { DiskOpener, Identify } from '../../disk/identity/disk-opener.js';
 import { renameDurably, syncFolder, type Folders, type PoolIdentity } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
-import type { DiskReport } from '../../monitoring/api/status-report.js';
+import type { DiskOpener, Identify } from '../../disk/identity/disk-opener.js';
 
-const TAKEN_OFFLINE = 'it was taken offline for planned work. Bring it back with "ostraka disk online"';
+export const TAKEN_OFFLINE = 'it was taken offline for planned work. Bring it back with "ostraka disk online"';
 
 /** The file has one disk id on each line, and exists only while a disk is offline. */
 export function outagesPath({ state }: Folders, { name, poolId }: PoolIdentity): string {
@@ -26,13 +25,6 @@ export function outagesPath({ state }: Folders, { name, poolId }: PoolIdentity):
 /** The disk set treats ESTALE as an absent disk, which returns without a retry delay and without suspicion. */
 export function takenOffline(directory: string): OperatingError {
   return new OperatingError('ESTALE', TAKEN_OFFLINE, { disk: directory });
-}
-
-/** Adds to a disk's report whether the operator took it offline. */
-export function withOutage<T extends { readonly report: DiskReport }>(disk: T, outages: PlannedOutages | undefined): T {
-  const { report } = disk;
-  const planned = outages?.has(report.id) === true && report.state === 'offline';
-  return { ...disk, report: { ...report, taken_offline: planned, reason: planned ? TAKEN_OFFLINE : report.reason } };
 }
 
 export class PlannedOutages {

@@ -1,6 +1,5 @@
 /** The audit trail: S3 requests and administrative actions, the newest first. */
 import { useState } from 'preact/hooks';
-import type { AuditPage, AuditSearchRequest } from '../../admin/access/reports.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { nowMs } from '../ui/clock.js';
@@ -11,9 +10,11 @@ import { useLoad } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
+import type { AuditPage } from '../../monitoring/api/audit-page.js';
+import type { ControlRequest } from '../../admin/operations.js';
 
-type Filter = AuditSearchRequest['filter'];
-type Cursor = AuditSearchRequest['from'];
+type Filter = ControlRequest<'audit-search'>['filter'];
+type Cursor = ControlRequest<'audit-search'>['from'];
 type Line = AuditPage['items'][number];
 
 /** A search without matches continues by itself for this many requests, and then waits for the operator. */
@@ -72,7 +73,7 @@ const COLUMNS: readonly Column<Line>[] = [
 async function search(filter: Filter, start: Cursor, signal: AbortSignal): Promise<AuditPage> {
   let [from, hasGaps] = [start, false];
   for (let pages = 1; ; pages++) {
-    const page = await control<AuditPage>({ verb: 'audit-search', filter, from });
+    const page = await control({ verb: 'audit-search', filter, from });
     hasGaps ||= page.has_gaps;
     if (page.items.length > 0 || page.next === null || pages === EMPTY_PAGES_MAX || signal.aborted) return { ...page, has_gaps: hasGaps };
     from = page.next;

@@ -1,8 +1,7 @@
 /** The list of groups, and the page of one group. */
 import { useState } from 'preact/hooks';
-import type { GroupDetails, GroupReport } from '../../admin/accounts/account-report.js';
 import { control } from '../api/client.js';
-import { listAll, Listing } from '../buckets/listing.js';
+import { Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField } from '../ui/field.js';
@@ -13,6 +12,8 @@ import { navigate } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts.js';
+import type { GroupReport } from '../../admin/accounts/reports.js';
+import { allPages } from '../../admin/paging.js';
 
 const COLUMNS: readonly Column<GroupReport>[] = [
   { header: 'Group', cell: ({ group }) => <Links kind="group" names={[group]} /> },
@@ -38,7 +39,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
 }
 
 export function Groups() {
-  const groups = useLoad(() => listAll<GroupReport>('group'), []);
+  const groups = useLoad(() => allPages({ request: control }, 'group-list'), []);
   const [creating, setCreating] = useState(false);
   const button = (
     <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
@@ -61,7 +62,7 @@ export function Groups() {
 }
 
 export function GroupPage({ name }: { readonly name: string }) {
-  const group = useLoad(() => control<GroupDetails>({ verb: 'group-show', name }), [name]);
+  const group = useLoad(() => control({ verb: 'group-show', name }), [name]);
   const actions = group.data !== undefined && (
     <DeleteButton kind="group" name={name}>
       The group is deleted, which cannot be undone. It must have no members.

@@ -1,9 +1,8 @@
 /** Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows it. */
 import { useState } from 'preact/hooks';
 import { DAY_SECONDS } from '../../base/limits.js';
-import type { KeyReport, NewKeyReport } from '../../admin/accounts/account-report.js';
 import { control } from '../api/client.js';
-import { listAll, Listing } from '../buckets/listing.js';
+import { Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { nowMs } from '../ui/clock.js';
 import { Copyable } from '../ui/copy.js';
@@ -18,6 +17,8 @@ import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { attempt } from '../ui/toast.js';
 import { Links, namesOf } from './parts.js';
+import type { KeyReport, NewKeyReport } from '../../admin/accounts/reports.js';
+import { allPages } from '../../admin/paging.js';
 
 const STATES = { active: 'Active', disabled: 'Disabled', expired: 'Expired', 'user-disabled': 'User disabled' };
 const LIFETIMES = [{ value: '', label: 'Never' }, ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` }))];
@@ -100,8 +101,8 @@ function SecretDialog({ created, onClose }: { readonly created: NewKeyReport; re
 /** Shows the keys of `user`, or else all keys. It loads them again when `version` changes. */
 export function Keys({ user, version }: { readonly user?: string; readonly version?: unknown }) {
   const keys = useLoad(async () => {
-    if (user === undefined) return listAll<KeyReport>('key');
-    return (await control<{ keys: KeyReport[] }>({ verb: 'user-show', name: user })).keys;
+    if (user === undefined) return allPages({ request: control }, 'key-list');
+    return (await control({ verb: 'user-show', name: user })).keys;
   }, [user, version]);
   const [dialog, setDialog] = useState<{ old?: KeyReport } | undefined>(undefined);
   const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);

@@ -1,10 +1,7 @@
 /** The parts that the views of users, groups and policies share. */
 import { Fragment, type ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { MissingReport } from '../../admin/accounts/account-report.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
 import { control } from '../api/client.js';
-import { listAll } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
@@ -14,6 +11,9 @@ import { Card } from '../ui/page.js';
 import { href, navigate } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { attempt } from '../ui/toast.js';
+import type { MissingReport } from '../../admin/accounts/reports.js';
+import type { ControlRequest } from '../../admin/operations.js';
+import { allPages } from '../../admin/paging.js';
 
 type Kind = 'user' | 'group' | 'policy';
 
@@ -33,7 +33,9 @@ export const builtInSummary = (policy: string): string | undefined => BUILT_IN.g
 export const linkTo = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
 
 export async function namesOf(kind: Kind | 'role'): Promise<string[]> {
-  return (await listAll<Record<typeof kind, string>>(kind)).map((each) => each[kind]);
+  return (await allPages({ request: control }, `${kind}-list`)).map((each) =>
+    'role' in each ? each.role : 'policy' in each ? each.policy : 'user' in each ? each.user : each.group,
+  );
 }
 
 export function Links({ kind, names }: { readonly kind: Kind; readonly names: readonly string[] }) {

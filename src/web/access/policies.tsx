@@ -1,8 +1,7 @@
 /** The list of identity policies, and the page of one policy. */
 import { useState } from 'preact/hooks';
-import type { PolicyDetails, PolicyReport } from '../../admin/accounts/account-report.js';
 import { control } from '../api/client.js';
-import { listAll, Listing } from '../buckets/listing.js';
+import { Listing } from '../buckets/listing.js';
 import { indented, policyText } from '../buckets/policy.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
@@ -16,6 +15,8 @@ import { Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { toast } from '../ui/toast.js';
 import { builtInSummary, DeleteButton, Links, linkTo, Relation } from './parts.js';
+import type { PolicyReport, PolicyDetails } from '../../admin/accounts/reports.js';
+import { allPages } from '../../admin/paging.js';
 
 const EXAMPLE = policyText({
   Effect: 'Allow',
@@ -49,7 +50,7 @@ function PolicyDialog({ edited, onClose }: { readonly edited?: PolicyDetails; re
 }
 
 export function Policies() {
-  const policies = useLoad(() => listAll<PolicyReport>('policy'), []);
+  const policies = useLoad(() => allPages({ request: control }, 'policy-list'), []);
   const [creating, setCreating] = useState(false);
   const button = (
     <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
@@ -67,7 +68,7 @@ export function Policies() {
 }
 
 export function PolicyPage({ name }: { readonly name: string }) {
-  const policy = useLoad(() => control<PolicyDetails>({ verb: 'policy-show', name }), [name]);
+  const policy = useLoad(() => control({ verb: 'policy-show', name }), [name]);
   const [editing, setEditing] = useState(false);
   const close = () => {
     setEditing(false);

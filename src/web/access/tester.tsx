@@ -1,6 +1,5 @@
 /** The policy tester. It asks the S3 server's own authoriser, as `ostraka policy test` does. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import type { AccessRequest, DecisionReport } from '../../admin/access/reports.js';
 import { ACTIONS, targetOf, type Action } from '../../frontend/s3/policy/actions.js';
 import { control } from '../api/client.js';
 import { indented } from '../buckets/policy.js';
@@ -12,8 +11,9 @@ import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { Empty, Loading } from '../ui/states.js';
 import { Links, namesOf } from './parts.js';
+import type { ControlRequest } from '../../admin/operations.js';
 
-type TestRequest = AccessRequest<'policy-test'>;
+type TestRequest = ControlRequest<'policy-test'>;
 
 const ACTION_OPTIONS = ACTIONS.toSorted().map((action) => ({ value: action, label: action }));
 const RESOURCES = {
@@ -81,7 +81,7 @@ function TestForm({ user, onChange }: { readonly user: string | null; readonly o
 }
 
 function Decision({ request }: { readonly request: TestRequest }) {
-  const { data, error } = useLoad(() => control<DecisionReport>(request), [request]);
+  const { data, error } = useLoad(() => control(request), [request]);
   if (data === undefined) return error === undefined ? <Loading /> : <Notice tone="warning">{errorText(error)}</Notice>;
   const { allowed, policy, statement } = data;
   return (

@@ -1,8 +1,7 @@
 /** The list of S3 users, and the page of one user. */
 import { useState } from 'preact/hooks';
-import type { UserDetails, UserReport } from '../../admin/accounts/account-report.js';
 import { ApiError, control } from '../api/client.js';
-import { listAll, Listing } from '../buckets/listing.js';
+import { Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
@@ -15,6 +14,8 @@ import type { Column } from '../ui/table.js';
 import { attempt } from '../ui/toast.js';
 import { Keys } from './keys.js';
 import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts.js';
+import type { UserReport, UserDetails } from '../../admin/accounts/reports.js';
+import { allPages } from '../../admin/paging.js';
 
 const stateOf = ({ disabled }: UserReport) => (disabled ? <Badge>Disabled</Badge> : <Badge tone="good">Active</Badge>);
 
@@ -57,7 +58,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
 }
 
 export function Users() {
-  const users = useLoad(() => listAll<UserReport>('user'), []);
+  const users = useLoad(() => allPages({ request: control }, 'user-list'), []);
   const [creating, setCreating] = useState(false);
   const button = (
     <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
@@ -121,7 +122,7 @@ function Details({ user, onChange }: { readonly user: UserDetails; readonly onCh
 }
 
 export function UserPage({ name }: { readonly name: string }) {
-  const user = useLoad(() => control<UserDetails>({ verb: 'user-show', name }), [name]);
+  const user = useLoad(() => control({ verb: 'user-show', name }), [name]);
   const toggle = async () => {
     const disabled = user.data?.disabled !== true;
     const message = 'None of the user’s keys works until the user is enabled again.';

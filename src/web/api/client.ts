@@ -1,6 +1,5 @@
 /** Sends the requests of the browser application, with the session's token, and turns every failure into an `ApiError`. */
 import type { ShareReport } from '../../admin/access/reports.js';
-import type { ControlRequest } from '../../admin/control-protocol.js';
 import {
   CONNECTION_HEADER,
   INLINE_PARAMETER,
@@ -12,10 +11,11 @@ import {
   type SignInAnswer,
   type SignInRequest,
 } from '../../frontend/console/api/messages.js';
+import type { Requester, ControlRequest, AnswerOf } from '../../admin/operations.js';
 
 export type Session = SessionReport;
 export type Query = Readonly<Record<string, string | number | undefined>>;
-export type Control = <Answer>(request: ControlRequest) => Promise<Answer>;
+export type Control = Requester;
 
 export interface RequestOptions {
   readonly query?: Query;
@@ -118,7 +118,8 @@ export async function hasSession(): Promise<boolean> {
 }
 
 function controlWith(headers: Record<string, string>): Control {
-  return async <Answer>(json: ControlRequest) => (await (await api('POST', '/api/control', { json, headers })).json()) as Answer;
+  return async <R extends ControlRequest>(json: R) =>
+    (await (await api('POST', '/api/control', { json, headers })).json()) as AnswerOf<R['verb']>;
 }
 
 /** Sends a request of the control protocol. Only the operator may. */

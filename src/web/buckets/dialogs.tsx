@@ -1,13 +1,13 @@
 /** The dialogs that create, open and delete a bucket. */
 import { useState } from 'preact/hooks';
-import type { UserReport } from '../../admin/accounts/account-report.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField } from '../ui/field.js';
 import { useLoad } from '../ui/load.js';
 import { href, navigate } from '../ui/router.js';
 import { toast } from '../ui/toast.js';
-import { listAll } from './listing.js';
 import type { BucketProps, BucketSource } from './source.js';
+import { allPages } from '../../admin/paging.js';
+import { control } from '../api/client.js';
 
 interface Closable {
   readonly onClose: () => void;
@@ -19,7 +19,7 @@ export function CreateDialog({ source, onClose }: Closable & { readonly source: 
   const [directory, setDirectory] = useState('');
   const [versioning, setVersioning] = useState(false);
   const [objectLock, setObjectLock] = useState(false);
-  const users = useLoad(async () => (source.isOperator ? listAll<UserReport>('user') : []), []).data ?? [];
+  const users = useLoad(async () => (source.isOperator ? allPages({ request: control }, 'user-list') : []), []).data ?? [];
   const owners = [{ value: '', label: 'No owner' }, ...users.map(({ user }) => ({ value: user, label: user }))];
   const create = async () => {
     await source.create({ name, versioning, objectLock, owner: owner || undefined, directory: directory || undefined });

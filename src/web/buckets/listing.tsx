@@ -1,8 +1,6 @@
 /** Fetches and shows the lists of buckets and accounts, which may be long. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Page } from '../../monitoring/api/server-report.js';
-import { control } from '../api/client.js';
 import { TextField } from '../ui/field.js';
 import { formatCount } from '../ui/format.js';
 import { Empty } from '../ui/states.js';
@@ -12,16 +10,6 @@ import { Table, type Column } from '../ui/table.js';
 const FILTERED_ROWS_MIN = 12;
 /** More rows would slow the page down. The filter finds the others. */
 const SHOWN_ROWS_MAX = 200;
-
-export async function listAll<Item>(kind: 'bucket' | 'user' | 'group' | 'role' | 'policy' | 'key'): Promise<Item[]> {
-  const all: Item[] = [];
-  for (let after: string | null = ''; after !== null;) {
-    const page: Page<Item> = await control({ verb: `${kind}-list`, after });
-    all.push(...page.items);
-    after = page.next;
-  }
-  return all;
-}
 
 interface ListingProps<Row> {
   readonly label: string;

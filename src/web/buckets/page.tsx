@@ -1,6 +1,5 @@
 /** The Buckets page: the list at `#/buckets`, and the settings of one bucket at `#/buckets/NAME`. */
 import { useState } from 'preact/hooks';
-import type { BucketReport } from '../../monitoring/api/server-report.js';
 import { Button } from '../ui/button.js';
 import { formatTime } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';
@@ -20,6 +19,7 @@ import { poolSource } from './pool-source.js';
 import { Protection, VersioningBadge } from './protection.js';
 import { s3Source } from './s3-source.js';
 import type { BucketProps, BucketSource, ListedBucket } from './source.js';
+import type { BucketReport } from '../../admin/buckets/reports.js';
 
 function Exposure({ bucket }: { readonly bucket: ListedBucket }) {
   if (bucket.public === 'no') return <Badge>Private</Badge>;

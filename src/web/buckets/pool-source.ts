@@ -1,15 +1,13 @@
 /** The operator's buckets, through the requests of `ostraka bucket` and `ostraka lifecycle`. */
-import type { LifecycleReport } from '../../pool/lifecycle/lifecycle-report.js';
-import type { BucketAccessReport, BucketReport } from '../../monitoring/api/server-report.js';
 import { ApiError, control } from '../api/client.js';
-import { listAll } from './listing.js';
 import type { BucketSource } from './source.js';
+import { allPages } from '../../admin/paging.js';
 
-const show = (name: string) => control<BucketReport & BucketAccessReport>({ verb: 'bucket-show', name });
+const show = (name: string) => control({ verb: 'bucket-show', name });
 
 export const poolSource: BucketSource = {
   isOperator: true,
-  list: () => listAll<BucketReport>('bucket'),
+  list: () => allPages({ request: control }, 'bucket-list'),
   create({ name, owner, directory, objectLock, versioning: enabled }) {
     const versioning = objectLock || enabled ? { state: 'enabled' as const, objectLock: objectLock || undefined } : undefined;
     return control({ verb: 'bucket-create', name, owner, directory, versioning });
@@ -34,7 +32,7 @@ export const poolSource: BucketSource = {
   },
   setRetention: (name, defaultRetention) =>
     control({ verb: 'bucket-set', name, versioning: { state: 'enabled', objectLock: true, defaultRetention } }),
-  rules: async (bucket) => (await control<LifecycleReport>({ verb: 'lifecycle-show', bucket })).rules,
+  rules: async (bucket) => (await control({ verb: 'lifecycle-show', bucket })).rules,
   saveRule: (bucket, rule) => control({ verb: 'lifecycle-set', bucket, merge: true, document: JSON.stringify({ Rules: [rule] }) }),
   removeRule: (bucket, remove) => control({ verb: 'lifecycle-set', bucket, remove }),
   policy: async (name) => (await show(name)).policy,

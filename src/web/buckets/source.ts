@@ -1,6 +1,6 @@
 /** What the Buckets page needs from a pool. The operator gets it through the control protocol, and a user through the S3 API. */
-import type { BucketReport } from '../../monitoring/api/server-report.js';
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
+import type { BucketReport } from '../../admin/buckets/reports.js';
 
 /** The S3 API lists only a bucket's name and time. */
 export type ListedBucket = Pick<BucketReport, 'bucket' | 'created_at'> & Partial<BucketReport>;

@@ -92,7 +92,7 @@ function summaryOf({ nodes, partitions }: ClusterReport): string {
 }
 
 export function ClusterPage() {
-  const load = useLoad(() => control<ClusterReport>({ verb: 'cluster-report' }), [], REPORT_EVERY_MS);
+  const load = useLoad(() => control({ verb: 'cluster-report' }), [], REPORT_EVERY_MS);
   const status = usePoolStatus();
   return (
     <Page title="Cluster" description={load.data && summaryOf(load.data)}>

@@ -1,14 +1,13 @@
 /** The dialogs that add, replace and remove a disk. They send the same requests as `ostraka disk`. */
 import { useState } from 'preact/hooks';
-import type { ControlRequest } from '../../admin/control-protocol.js';
 import type { DiskReport } from '../../monitoring/api/status-report.js';
-import type { DiskAnswer } from '../../admin/disks/operations.js';
 import { ApiError, control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
 import { sentence } from '../ui/format.js';
 import { Facts } from '../ui/page.js';
 import { toast } from '../ui/toast.js';
+import type { ControlRequest, AnswerOf } from '../../admin/operations.js';
 
 interface Props {
   readonly disk: DiskReport;
@@ -17,8 +16,10 @@ interface Props {
   readonly onDone: () => void;
 }
 
-export async function changeDisks(request: ControlRequest): Promise<DiskAnswer> {
-  const answer = await control<DiskAnswer>(request);
+export type DiskRequest = ControlRequest<'disk-add' | 'disk-drain' | 'disk-replace' | 'disk-remove' | 'offline' | 'online'>;
+
+export async function changeDisks<R extends DiskRequest>(request: R): Promise<AnswerOf<R['verb']>> {
+  const answer = await control(request);
   if (answer.warnings.length > 0) toast(answer.warnings.map(sentence).join(' '), 'warning');
   return answer;
 }

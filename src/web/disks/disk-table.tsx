@@ -1,7 +1,5 @@
 /** The table of the disks, with the actions on each. */
-import type { ControlRequest } from '../../admin/control-protocol.js';
 import type { DiskReport } from '../../monitoring/api/status-report.js';
-import type { OutageAnswer } from '../../admin/disks/outages.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
@@ -13,7 +11,7 @@ import { href } from '../ui/router.js';
 import { Table, type Column } from '../ui/table.js';
 import { attempt, toast } from '../ui/toast.js';
 import { diskName, DiskState, Smart } from './details.js';
-import { changeDisks } from './dialogs.js';
+import { changeDisks, type DiskRequest } from './dialogs.js';
 
 export type OpenDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
 
@@ -81,7 +79,7 @@ const COLUMNS: readonly Column<DiskReport>[] = [
 function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: OpenDialog }) {
   const { reload } = usePoolStatus();
   const { id, number, state, role } = disk;
-  const send = (request: ControlRequest, done: string) => attempt(() => changeDisks(request), done).then(reload);
+  const send = (request: DiskRequest, done: string) => attempt(() => changeDisks(request), done).then(reload);
   const drain = async () => {
     const message = 'The disk receives no new data, and its data is moved to the other disks. You can cancel this at any time.';
     if (await confirm({ title: `Drain disk ${number}?`, message, confirmLabel: 'Drain disk', danger: false }))
@@ -93,7 +91,7 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
       await send({ verb: 'offline', disk: id }, `Disk ${number} is offline, and can be unmounted.`);
   };
   const bringOnline = async () => {
-    const { present, reason } = (await control<OutageAnswer>({ verb: 'online', disk: id })).disk;
+    const { present, reason } = (await control({ verb: 'online', disk: id })).disk;
     if (present) toast(`Disk ${number} is online.`);
     else toast(`Disk ${number} cannot be used yet: ${sentence(reason ?? 'it cannot be found')}`, 'warning');
   };

@@ -1,8 +1,6 @@
 /** The dialogs that delete, restore from a snapshot, and ask for a name. Closing one stops its work after the present step. */
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { TaskPage } from '../../admin/api/paged-task.js';
-import type { RestoreFailure, RestoreOmission } from '../../admin/snapshots/reports.js';
-import type { RestoreProgress } from '../../namespace/api/snapshots.js';
+import type { RestoreFailure } from '../../admin/snapshots/reports.js';
 import { withConnection } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
@@ -11,6 +9,7 @@ import { toast } from '../ui/toast.js';
 import type { DialogProps } from './file-dialog.js';
 import { escapeName, shownName } from './names.js';
 import { pathOf } from './source.js';
+import { taskPages } from '../../admin/paging.js';
 
 /** The failures of a restore that its error names. */
 const FAILURES_SHOWN_MAX = 5;
@@ -71,27 +70,26 @@ export function RestoreDialog({ item, onClose }: DialogProps) {
   const closing = useClosing();
   const restore = () =>
     withConnection(async (control) => {
-      type Page = TaskPage<RestoreFailure | RestoreOmission, RestoreProgress>;
       const to = [...folder, target === 'place' ? item.entry.name : checkName(copy)];
       const path = [...pathOf(item)];
       // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
       const paths = /\p{Cs}/u.test(path.join('/')) ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true } : { path, to };
-      let page = await control<Page>({ verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths });
       const failures: RestoreFailure[] = [];
       const omissions: RestoreFailure[] = [];
-      for (; ; page = await control<Page>({ verb: 'snapshot-more' })) {
+      let state = { files: 0, failed: 0, omitted: 0, versions: 0 };
+      for await (const page of taskPages({ request: control }, { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths })) {
         for (const each of page.items) {
           const shown = 'kind' in each ? omissions : failures;
           if (shown.length < FAILURES_SHOWN_MAX) shown.push(each);
         }
-        setFiles(page.state.files);
-        if (page.done) break;
-        if (closing.aborted) return;
+        state = page.state;
+        setFiles(state.files);
+        if (closing.aborted && !page.done) return;
       }
       const reasons = [...failures, ...omissions].map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`)).join(' ');
-      if (page.state.failed > 0) throw new Error(`${plural(page.state.failed, 'item')} could not be restored. ${reasons}`);
-      if (page.state.omitted > 0) throw new Error(`"${name}" was restored with ${plural(page.state.omitted, 'omission')}. ${reasons}`);
-      toast(page.state.files + page.state.versions === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
+      if (state.failed > 0) throw new Error(`${plural(state.failed, 'item')} could not be restored. ${reasons}`);
+      if (state.omitted > 0) throw new Error(`"${name}" was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
+      toast(state.files + state.versions === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
     });
   return (
     <FormDialog title={`Restore "${name}"?`} submitLabel="Restore" onSubmit={restore} onClose={() => closing.aborted || onClose()}>

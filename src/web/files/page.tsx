@@ -1,6 +1,5 @@
 /** The Files page. The fragment names the folder, and the snapshot or the deleted files to show. */
 import { useRef, useState } from 'preact/hooks';
-import type { TaskPage } from '../../admin/api/paged-task.js';
 import type { SnapshotReport } from '../../admin/snapshots/reports.js';
 import { control, withConnection } from '../api/client.js';
 import { Button } from '../ui/button.js';
@@ -24,13 +23,13 @@ import { s3Source } from './s3-source.js';
 import type { View } from './source.js';
 import { UploadList } from './upload-list.js';
 import { enqueue } from './upload-queue.js';
+import { taskPages } from '../../admin/paging.js';
 
 /** Returns the snapshots, newest first. */
 function listSnapshots(): Promise<SnapshotReport[]> {
-  return withConnection(async (send) => {
-    let page = await send<TaskPage<SnapshotReport, number>>({ verb: 'snapshot-list', sizes: false });
-    const all = [...page.items];
-    for (; !page.done; all.push(...page.items)) page = await send({ verb: 'snapshot-more' });
+  return withConnection(async (request) => {
+    const all: SnapshotReport[] = [];
+    for await (const { items } of taskPages({ request }, { verb: 'snapshot-list', sizes: false })) all.push(...items);
     return all.reverse();
   });
 }
@@ -95,7 +94,7 @@ export function FilesPage({ session, route }: PageProps) {
   const submit = async (text: string) => {
     if (dialog === 'path') return navigate(folderLink(text.split('/').filter(Boolean), { snapshot }));
     if (dialog === 'folder') await source.makeFolder([...view.path, checkName(text)]);
-    else toast(`The snapshot "${(await control<SnapshotReport>({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`);
+    else toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`);
     setRound(round + 1);
   };
   const actions = (

@@ -1,5 +1,4 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
-import type { ObjectPlace, VersionPage } from '../../monitoring/api/server-report.js';
 import type { RemovalReport, TagsReport, UploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
 import { escapeName, type Path } from './names.js';
@@ -51,7 +50,7 @@ export const poolSource: FileSource = {
   async versions(item, id) {
     const object = objectOf(item);
     const after = id === undefined ? undefined : { key: base64(object.key), id };
-    return (await control<VersionPage>({ verb: 'version-list', ...object, below: false, after })).items;
+    return (await control({ verb: 'version-list', ...object, below: false, after })).items;
   },
 
   async restoreVersion(item, id) {
@@ -60,7 +59,7 @@ export const poolSource: FileSource = {
 
   async share(item, seconds, options) {
     const { folder, file } = await inodesOf(item);
-    const object = await control<ObjectPlace>({ verb: 'share-locate', ino: folder, name: item.entry.name, file });
+    const object = await control({ verb: 'share-locate', ino: folder, name: item.entry.name, file });
     return control({ verb: 'share', ...object, seconds, ...options });
   },
 

@@ -1,9 +1,9 @@
 /** What the page needs of the pool's files. The operator gets them from the file routes, and a user through S3. */
 import type { ShareReport } from '../../admin/access/reports.js';
-import type { VersionReport } from '../../monitoring/api/server-report.js';
 import type { EntryReport, ListingReport, TagsReport } from '../../frontend/console/files/messages.js';
 import { ApiError } from '../api/client.js';
 import type { Path } from './names.js';
+import type { VersionReport } from '../../admin/versions/operations.js';
 
 export type Entry = EntryReport;
 export type Listing = ListingReport;

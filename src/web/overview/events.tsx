@@ -1,6 +1,6 @@
 /** The pool's events: the newest few on the overview, and the whole history on a page of its own. */
 import { useRef, useState } from 'preact/hooks';
-import type { EventPage, EventReport } from '../../monitoring/api/event-report.js';
+import type { EventReport } from '../../monitoring/api/event-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { formatAgo, formatTime } from '../ui/format.js';
@@ -51,7 +51,7 @@ function EventList({ events, when }: { readonly events: readonly EventReport[]; 
 }
 
 export function RecentEvents() {
-  const load = useLoad(() => control<EventPage>({ verb: 'events', limit: RECENT_EVENTS }), [], EVERY_MS);
+  const load = useLoad(() => control({ verb: 'events', limit: RECENT_EVENTS }), [], EVERY_MS);
   return (
     <Card title="Recent events" flush actions={<a href={href(['overview', 'events'])}>All events</a>}>
       <Loaded load={load}>{({ items }) => <EventList events={items} when={formatAgo} />}</Loaded>
@@ -71,7 +71,7 @@ export function EventsPage() {
   const load = useLoad(
     async (signal) => {
       for (let events = known.current; ;) {
-        const { items } = await control<EventPage>({ verb: 'events', after: events.at(-1)?.id ?? 0, limit: PAGE_EVENTS });
+        const { items } = await control({ verb: 'events', after: events.at(-1)?.id ?? 0, limit: PAGE_EVENTS });
         events = [...events, ...items].slice(-EVENTS_MAX);
         if (items.length === 0 || signal.aborted) return (known.current = events);
       }

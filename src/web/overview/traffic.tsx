@@ -40,7 +40,7 @@ export function Traffic() {
   const known = useRef<Samples>([]);
   const { data, error, reload } = useLoad(
     async () => {
-      const { samples } = await control<TrafficHistory>({ verb: 'traffic-history', after: known.current.at(-1)?.time });
+      const { samples } = await control({ verb: 'traffic-history', after: known.current.at(-1)?.time });
       const last = known.current.at(-1)?.time ?? 0;
       const since = (samples.at(-1)?.time ?? last) - (SAMPLES_MAX * SAMPLE_MS) / 1000;
       return (known.current = [...known.current, ...samples.filter(({ time }) => time > last)].filter(({ time }) => time > since));

@@ -3,14 +3,15 @@ import { hostname } from 'node:os';
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import type { AccessContext } from '../../../src/admin/access/authoriser.js';
-import { accessReport, exposures, settingsFor, type AccessChange } from '../../../src/admin/access/bucket-access.js';
 import { bucketNamed } from '../../../src/pool/lifecycle/bucket-names.js';
 import { testPolicy } from '../../../src/admin/access/policy-test.js';
 import { share } from '../../../src/admin/access/share.js';
-import type { AccessRequest, DecisionReport, ShareReport } from '../../../src/admin/access/reports.js';
+import type { DecisionReport, ShareReport } from '../../../src/admin/access/reports.js';
 import type { Bucket } from '../../../src/namespace/api/object-store.js';
 import { AccessRig, allow, deny, policyOf, toEveryone } from '../../frontend/s3/access/fixture.js';
 import { putRole } from '../../frontend/s3/sts/fixture.js';
+import type { ControlRequest } from '../../../src/admin/operations.js';
+import { type AccessChange, settingsFor, exposures, accessReport } from '../../../src/admin/buckets/bucket-access.js';
 
 type Server = Partial<NonNullable<AccessContext['server']>> | null;
 
@@ -23,10 +24,10 @@ const photos = (): Bucket => bucketNamed(store, 'photos');
 const running = { endpoint: rig.url, listen: '127.0.0.1:0', cert: null, domain: null, region: 'us-east-1', block_public_access: false };
 const contextOf = (server: Server): AccessContext => ({ store, clock: systemClock, server: server && { ...running, ...server } });
 
-const link = (fields: Partial<AccessRequest<'share'>> = {}, server: Server = {}): Promise<ShareReport> =>
+const link = (fields: Partial<ControlRequest<'share'>> = {}, server: Server = {}): Promise<ShareReport> =>
   share(contextOf(server), photos(), { verb: 'share', bucket: 'photos', key: 'a', seconds: 3600, ...fields });
 
-function ask(fields: Partial<AccessRequest<'policy-test'>>, server: Server = null): Promise<DecisionReport> {
+function ask(fields: Partial<Parameters<typeof testPolicy>[1]>, server: Server = null): Promise<DecisionReport> {
   const request = { verb: 'policy-test', action: 's3:GetObject', resource: 's3://photos/a', tls: false } as const;
   return testPolicy(contextOf(server), { ...request, context: [], ...fields });
 }

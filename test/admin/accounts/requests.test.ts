@@ -2,15 +2,15 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { handleAccountRequest } from '../../../src/admin/accounts/account-requests.js';
-import type { AccountRequest } from '../../../src/admin/accounts/account-protocol.js';
-import type { NewKeyReport, RotationReport, UserReport } from '../../../src/admin/accounts/account-report.js';
-import type { Page } from '../../../src/monitoring/api/server-report.js';
 import { BUILT_IN_POLICIES } from '../../../src/frontend/s3/policy/built-in.js';
 import * as rows from '../../../src/index/schema/account-rows.js';
 import { BUILT_IN_POLICY_NAMES } from '../../../src/namespace/api/accounts.js';
 import { ACCOUNT_LIMITS } from '../../../src/namespace/limits.js';
 import { openPool, type PoolSettings } from '../../namespace/fixture.js';
+import type { ControlRequest } from '../../../src/admin/operations.js';
+import { askHost } from '../ask.js';
+import type { NewKeyReport, RotationReport, UserReport } from '../../../src/admin/accounts/reports.js';
+import type { Page } from '../../../src/admin/api/page.js';
 
 const document = JSON.stringify({ Version: '2012-10-17', Statement: { Effect: 'Deny', Action: 's3:DeleteObject', Resource: '*' } });
 const creator = { uid: 1, gid: 1 };
@@ -19,9 +19,9 @@ const numbered = (prefix: string, count: number): string[] => Array.from({ lengt
 async function open(t: Test, settings: PoolSettings = {}) {
   const pool = await openPool(t, settings);
   const { objects } = pool.namespace;
-  const ask = async <T>(request: AccountRequest): Promise<T> => (await handleAccountRequest(objects, Date.now() / 1000, request)) as T;
+  const ask = async <T>(request: ControlRequest): Promise<T> => (await askHost({ store: objects }, request)) as T;
   /** Expects a refusal that changes nothing. */
-  const refuses = async (request: AccountRequest, code: string, message: RegExp): Promise<void> => {
+  const refuses = async (request: ControlRequest, code: string, message: RegExp): Promise<void> => {
     const before = [objects.accounts.revision, pool.log.entries.length];
     const error = await ask(request).catch((thrown: unknown) => thrown);
     t.match(error instanceof OperatingError && [error.code, error.message], [code, message], `${request.verb}: ${message.source}`);

@@ -5,23 +5,22 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { ruleOf } from '../../../src/admin/control-rules.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
-import { requestSchema, type ControlRequest } from '../../../src/admin/control-protocol.js';
 import { ControlServer } from '../../../src/admin/socket/control-server.js';
 import { AuditRig, readAll } from '../../monitoring/audit/rig.js';
+import { operations, type ControlRequest } from '../../../src/admin/operations.js';
+import { callOf } from '../ask.js';
+import { isChange } from '../../../src/admin/api/operation.js';
 
 const SECRET = 'wJalrXUtnFEMI';
+process.env.SUDO_USER = 'dave';
 const caller = { uid: 1000, user: 'carol' };
 
 t.test('a request is answered after its line is written, and the line names the caller', async (t) => {
   const rig = await AuditRig.open(t);
-  const server = await ControlServer.open(`${rig.folder}.sock`, (request, connection, given) =>
-    rig.log.control.run(request, connection, given, async () => ({})),
-  );
+  const server = await ControlServer.open(`${rig.folder}.sock`, operations, (call) => rig.control.run(call, async () => ({})));
   const client = must(await ControlClient.connect(`${rig.folder}.sock`), 'it listens');
   t.teardown(() => server.close());
-  process.env.SUDO_USER = 'dave';
   client.path = '/srv/photos/2031';
   await client.request({ verb: 'status' });
   await client.request({ verb: 'settings', settings: {} });
@@ -52,7 +51,7 @@ t.test('both sides work with the previous release', async (t) => {
   t.equal(await client.request({ verb: 'stop', lazy: false }), '{"verb":"stop","lazy":false}', 'the request itself is unchanged');
   client.close();
   old.close();
-  await rig.log.control.run({ verb: 'stop', lazy: false }, new AbortController().signal, undefined, async () => ({}));
+  await rig.control.run(callOf({ verb: 'stop' }), async () => ({}));
   t.match(await rig.find(), [{ operation: 'stop', uid: process.geteuid?.(), pid: undefined }]);
 });
 
@@ -60,16 +59,18 @@ t.test('no verb records a secret of its answer, or a field that may hold one', a
   const rig = await AuditRig.open(t);
   const secrets = { secret_key: SECRET, secret: SECRET, session_token: SECRET, token: SECRET, url: SECRET, data: SECRET };
   let recorded = 0;
-  for (const { entries } of requestSchema.options) {
-    const verb = entries.verb.literal;
-    const fields = Object.keys(entries).filter((name) => /secret|token|password/i.test(name) || (name === 'id' && verb.startsWith('key-')));
+  for (const operation of operations.all) {
+    const { name: verb, request: entries } = operation;
+    const fields = Object.keys(entries).filter(
+      (name) => /secret|token|password/i.test(name) || (name === 'id' && verb.startsWith('key-')) || verb === 'token-delete',
+    );
     const given = { after: '', from: 0, settings: { snapshotKeep: 1 }, ...Object.fromEntries(fields.map((name) => [name, SECRET])), verb };
-    const request = Object.fromEntries(Object.entries(given).filter(([name]) => name in entries)) as ControlRequest;
-    const run = (handle: () => Promise<unknown>): Promise<unknown> =>
-      rig.log.control.run(request, new AbortController().signal, caller, handle);
-    await run(async () => ({ ...secrets, access_key: 'KEYID', items: [secrets], key: secrets }));
+    const request = { ...Object.fromEntries(Object.entries(given).filter(([name]) => name in entries)), verb };
+    const call = { operation, request, connection: new AbortController().signal, caller };
+    const run = (handle: () => Promise<unknown>): Promise<unknown> => rig.control.run(call, handle);
+    await run(async () => ({ ...secrets, done: true, cursor: [], access_key: 'KEYID', items: [secrets], key: secrets }));
     if (fields.length > 0) await t.rejects(run(() => Promise.reject(new OperatingError('ENOENT', `there is no key "${SECRET}"`))));
-    if (typeof ruleOf(request) === 'object') recorded += fields.length > 0 ? 2 : 1;
+    if (operation.audit?.when?.(request) ?? isChange(call)) recorded += fields.length > 0 ? 2 : 1;
   }
   t.equal((await rig.find()).length, recorded);
   t.notMatch(await rig.text(), SECRET);
@@ -81,7 +82,7 @@ t.test('an action of many steps has two lines', async (t) => {
   const rig = await AuditRig.open(t);
   const closed = new AbortController();
   const run = (request: ControlRequest, answer: object): Promise<unknown> =>
-    rig.log.control.run(request, closed.signal, caller, async () => (answer instanceof Error ? Promise.reject(answer) : answer));
+    rig.control.run(callOf(request, caller, closed.signal), async () => (answer instanceof Error ? Promise.reject(answer) : answer));
   const lock = { legalHold: true };
   await run({ verb: 'lock-set', ino: 5, lock }, { changed: 1, cursor: [[5, 0]] });
   for (let left = 1000; left >= 0; left--)
@@ -103,4 +104,10 @@ t.test('an action of many steps has two lines', async (t) => {
     { operation: 'snapshot-restore', result: 'started' },
     { operation: 'snapshot-restore', result: 'aborted', details: { state: { files: 9 } } },
   ]);
+});
+
+t.test('a step that continues nothing is recorded by itself', async (t) => {
+  const rig = await AuditRig.open(t);
+  await rig.control.run(callOf({ verb: 'lock-tree', cursor: [[5, 0]], lock: { legalHold: false } }), () => ({ changed: 2, cursor: [] }));
+  t.match(await rig.find(), [{ operation: 'lock-tree', result: 'ok', details: { lock: { legal_hold: false }, changed: 2 } }]);
 });

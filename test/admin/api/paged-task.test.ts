@@ -2,8 +2,8 @@
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { CONTROL_LINE_BYTES_MAX } from '../../../src/admin/control-protocol.js';
 import { PagedTask } from '../../../src/admin/api/paged-task.js';
+import { CONTROL_LINE_BYTES_MAX } from '../../../src/admin/limits.js';
 
 const ITEMS = 5000;
 const itemOf = (number: number): string => `${number}${'漢'.repeat(200)}`;

@@ -7,17 +7,16 @@ import { must } from '../../../src/base/assert.js';
 import { reportClosedPool } from '../../../src/monitoring/status/closed-pool-report.js';
 import { followMembership, readDefinition } from '../../../src/config/pool-definition.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { handleDiskRequest } from '../../../src/admin/disks/operations.js';
-import { handleOutageRequest, type OutageAnswer } from '../../../src/admin/disks/outages.js';
+import type { OutageAnswer } from '../../../src/admin/disks/outages.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';
-import { sampleTraffic } from '../../../src/admin/monitoring/operations.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, readFile, writeFile } from '../../pool/pool-rig.js';
 import { longOnly } from '../../support/tier.js';
+import { ask } from '../ask.js';
 
 const MiB = 1024 ** 2;
-const offline = (pool: Pool, disk: number): Promise<OutageAnswer> => handleOutageRequest(pool, { verb: 'offline', disk: String(disk) });
-const online = (pool: Pool, disk: number): Promise<OutageAnswer> => handleOutageRequest(pool, { verb: 'online', disk: String(disk) });
+const offline = (pool: Pool, disk: number): Promise<OutageAnswer> => ask(pool, { verb: 'offline', disk: String(disk) });
+const online = (pool: Pool, disk: number): Promise<OutageAnswer> => ask(pool, { verb: 'online', disk: String(disk) });
 const status = (pool: Pool): ReturnType<typeof reportPool> => reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
 
 async function openBelow(directory: string): Promise<string[]> {
@@ -41,7 +40,7 @@ t.test('a disk stays offline until it is brought online', async (t) => {
   t.not((await openBelow(path)).length, 0);
   t.match(await offline(pool, 1), { changed: true, disk: { path, present: false, taken_offline: true }, warnings: [/no redundancy/] });
   t.same(await openBelow(path), [], 'no descriptor is left, not even those of SQLite');
-  const traffic = must(sampleTraffic(pool, undefined).disks[0], 'a disk').traffic;
+  const traffic = must((await ask(pool, { verb: 'traffic' })).disks[0], 'a disk').traffic;
   t.ok(traffic.write.bytes >= MiB, 'its counters include the shard, and outlive the open disk');
   await writeFile(pool, 'meanwhile', meanwhile);
   await pool.namespace.syncAll();
@@ -104,7 +103,7 @@ t.test('a new disk takes the place of one that was taken offline', { skip: longO
   await offline(pool, 3);
   await rename(path, `${path}.old`);
   await mkdir(path);
-  t.match(await handleDiskRequest(pool, { verb: 'disk-replace', disk: '3', directory: path, force: false }), { disk: { number: 4 } });
+  t.match(await ask(pool, { verb: 'disk-replace', disk: '3', directory: path, force: false }), { disk: { number: 4 } });
   await followMembership(rig.folders, 'p', pool.diskSet.membership);
   await rig.close(pool);
   pool = await rig.open();

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { handleLostRequest, type LostList } from '../../../src/admin/lost/lost-files.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';
 import type { FileId } from '../../../src/durability/recover/lost-file.js';
 import { recordEndangered } from '../../../src/durability/survey/survey.js';
@@ -18,6 +17,8 @@ import { checkRows } from '../../namespace/check.js';
 import { pattern } from '../../namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { caller, PoolRig, readFile, writeFile } from '../../pool/pool-rig.js';
+import { ask } from '../ask.js';
+import type { LostList } from '../../../src/admin/lost/reports.js';
 
 const SHARD_BYTES = 256 * 1024;
 const content = pattern(2 * SHARD_BYTES, 1);
@@ -48,12 +49,11 @@ async function lose(ino: number, shards: readonly number[]): Promise<void> {
 async function putBack(file: FileId, data: Buffer, unverified = false): Promise<unknown> {
   const copy = join(rig.root, 'copy');
   await save(copy, data);
-  return handleLostRequest(pool, { verb: 'lost-put-back', file, copy, unverified });
+  return ask(pool, { verb: 'lost-put-back', file, copy, unverified });
 }
 
-const giveUp = (file: FileId): Promise<unknown> => handleLostRequest(pool, { verb: 'lost-give-up', files: [file] });
-const listed = async (givenUp = false): Promise<LostList['files']> =>
-  ((await handleLostRequest(pool, { verb: 'lost-list', givenUp })) as LostList).files;
+const giveUp = (file: FileId): Promise<unknown> => ask(pool, { verb: 'lost-give-up', files: [file] });
+const listed = async (givenUp = false): Promise<LostList['files']> => (await ask(pool, { verb: 'lost-list', givenUp })).files;
 const problems = async (): Promise<string[]> =>
   (await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false })).problems.map(({ code }) => code);
 const alteredAt = (offset: number): Buffer => Buffer.from(content).fill('other', offset, offset + 5);
@@ -155,7 +155,7 @@ await t.test('a readable file in a lost pack is saved intact, and only its neigh
   t.same(await giveUp({ ino: first }), { bytes: 0 });
   t.ok((await readFile(pool, 'small0')).equals(pattern(20_000, 0)));
   await t.rejects(readFile(pool, 'small7'), { code: 'EIO' });
-  await handleLostRequest(pool, { verb: 'lost-give-up', files: [...(await listed())] });
+  await ask(pool, { verb: 'lost-give-up', files: (await listed()).map(({ ino, snapshot }) => ({ ino, snapshot })) });
   t.notOk((await problems()).includes('blobs-lost'));
 });
 

@@ -12,11 +12,11 @@ import { sharedPath } from '../../../src/config/shared-files.js';
 import { createPool } from '../../../src/pool/offline/create-pool.js';
 import { destroyLeftovers, destroyPool, type DestroyOptions } from '../../../src/admin/offline/destroy-pool.js';
 import { importPool } from '../../../src/admin/offline/import-pool.js';
-import { handleDiskRequest } from '../../../src/admin/disks/operations.js';
 import { NativeDirectory } from '../../../src/disk/device/native-disk.js';
 import { exists, until } from '../../support/pool.js';
 import { PoolRig, writeFile } from '../../pool/pool-rig.js';
 import { longOnly } from '../../support/tier.js';
+import { ask } from '../ask.js';
 
 function options({ folders }: PoolRig, name = 'p'): DestroyOptions {
   return { folders, name, confirm: () => Promise.resolve(), progress: () => undefined };
@@ -149,8 +149,8 @@ t.test('a removed witness goes too, and a run that has lost the definition is fi
   const rig = await PoolRig.create(t, 2);
   await mkdir(join(rig.root, 'new'));
   const pool = await rig.open();
-  await handleDiskRequest(pool, { verb: 'disk-add', directory: join(rig.root, 'new'), zone: null });
-  t.match(await handleDiskRequest(pool, { verb: 'disk-remove', disk: '3', force: false }), { gone: true, disk: { role: 'witness' } });
+  await ask(pool, { verb: 'disk-add', directory: join(rig.root, 'new'), zone: null });
+  t.match(await ask(pool, { verb: 'disk-remove', disk: '3', force: false }), { gone: true, disk: { role: 'witness' } });
   await rig.close(pool);
   const progress = (done: number, total: number): void => {
     if (done === total) throw new OperatingError('EIO', 'the power is gone');

@@ -6,14 +6,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
-import { CONTROL_LINE_BYTES_MAX, type ControlRequest } from '../../../src/admin/control-protocol.js';
 import { ControlServer, type ControlHandler } from '../../../src/admin/socket/control-server.js';
 import type { Teardown } from '../../support/pool.js';
+import { operations } from '../../../src/admin/operations.js';
+import { CONTROL_LINE_BYTES_MAX } from '../../../src/admin/limits.js';
 
 async function serve(t: Teardown, handler: ControlHandler): Promise<{ path: string; server: ControlServer }> {
   const folder = await mkdtemp(join(tmpdir(), 'ostraka-control-'));
   const path = join(folder, 'a.sock');
-  const server = await ControlServer.open(path, handler);
+  const server = await ControlServer.open(path, operations, handler);
   t.teardown(async () => {
     await server.close();
     await rm(folder, { recursive: true });
@@ -31,8 +32,8 @@ async function connect(t: Teardown, path: string): Promise<ControlClient> {
 }
 
 t.test('answers in order, errors with all they carry', async (t) => {
-  const seen: ControlRequest[] = [];
-  const { path } = await serve(t, async (request) => {
+  const seen: object[] = [];
+  const { path } = await serve(t, async ({ request }) => {
     seen.push(request);
     if (request.verb === 'sync') throw new OperatingError('EROFS', 'no majority', { disk: '/a', path: '/a/b', hint: 'bring disks back' });
     return { verb: request.verb };
@@ -51,7 +52,7 @@ t.test('answers in order, errors with all they carry', async (t) => {
 });
 
 t.test('its socket is removed by somebody', async (t) => {
-  const { path, server } = await serve(t, async ({ verb }) => ({ verb }));
+  const { path, server } = await serve(t, async ({ request: { verb } }) => ({ verb }));
   const before = await connect(t, path);
   await server.restore();
   const { ino } = await stat(path);
@@ -96,7 +97,7 @@ t.test('a socket that nobody serves', async (t) => {
   t.equal(await ControlClient.connect(path), undefined, 'gone');
   await writeFile(path, '');
   t.equal(await ControlClient.connect(path), undefined, 'a file of that name');
-  const again = await ControlServer.open(path, async () => ({ pid: 1 }));
+  const again = await ControlServer.open(path, operations, async () => ({ pid: 1 }));
   t.teardown(() => again.close());
   t.same(await (await connect(t, path)).request({ verb: 'status' }), { pid: 1 }, 'is replaced by the next daemon');
 });
@@ -112,7 +113,7 @@ t.test('a daemon that dies before it answers', async (t) => {
 
 t.test('a path that is too long', async (t) => {
   await t.rejects(
-    ControlServer.open(`/tmp/${'x'.repeat(110)}`, async () => ({})),
+    ControlServer.open(`/tmp/${'x'.repeat(110)}`, operations, async () => ({})),
     { code: 'ENAMETOOLONG' },
   );
 });

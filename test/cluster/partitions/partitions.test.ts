@@ -10,6 +10,7 @@ import { KEY, until, USER } from '../../frontend/s3/server-rig.js';
 import { owner } from '../../namespace/objects/fixture.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { RoutingRig, selfSigned, type RoutingRigOptions } from '../../support/cluster/routing-rig.js';
+import { askHost } from '../../admin/ask.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : undefined;
@@ -101,8 +102,8 @@ test('a change of the accounts applies to the next request in every partition', 
     );
   }
   await t.rejects(rig.partition(1).store.accounts.addKey(USER, OTHER), { code: 'EROFS' });
-  const deletion = rig.partition(0).front?.control({ verb: 'user-delete', name: USER.name }, () => Promise.resolve());
-  await t.rejects(Promise.resolve(deletion), { code: 'EBUSY', message: /owns the bucket "one" and 1 more/ });
+  const deletion = askHost({ store: rig.partition(0).store, cluster: rig.partition(0).front }, { verb: 'user-delete', name: USER.name });
+  await t.rejects(deletion, { code: 'EBUSY', message: /owns the bucket "one" and 1 more/ });
   await rig.resign(0);
   t.same(await outcomes(['one', 'two']), ['none', 'none'], 'the others serve while partition 0 has no leader');
 });

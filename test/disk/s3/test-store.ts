@@ -6,11 +6,11 @@ import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CreateBucketCommand, paginateListObjectsV2, S3Client } from '@aws-sdk/client-s3';
-import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import { forgetJournals, leaveNothing, pidsOf } from '../../support/janitor.js';
 import { mainProgram, until, type Teardown } from '../../support/pool.js';
 import { kill, run } from '../../support/run.js';
 import { s3Program } from '../../support/s3-programs.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
 export const BUCKET = 'shards';
 

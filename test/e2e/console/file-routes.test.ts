@@ -3,10 +3,10 @@ import { randomBytes } from 'node:crypto';
 import { chmod, chown, mkdir, open, readdir, readFile, rename, stat, symlink, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import type { VersionPage } from '../../../src/monitoring/api/server-report.js';
 import { UPLOADS_MAX } from '../../../src/frontend/console/files/uploads.js';
 import { exists, TestPool, until } from '../../support/pool.js';
 import { FilesClient } from './files-client.js';
+import type { VersionPage } from '../../../src/admin/versions/operations.js';
 
 const pool = await TestPool.create(t);
 await pool.ostraka(['console', 'enable', pool.name, '--listen', '127.0.0.1:0']);

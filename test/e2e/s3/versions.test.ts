@@ -2,12 +2,12 @@
 import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { VersionReport } from '../../../src/monitoring/api/server-report.js';
 import { exists } from '../../support/pool.js';
 import type { RunResult } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { longOnly } from '../../support/tier.js';
 import { randomFile, sha256 } from '../../support/tree.js';
+import type { VersionReport } from '../../../src/admin/versions/operations.js';
 
 const s3 = await S3Pool.create(t);
 const { pool, client } = s3;

@@ -9,13 +9,14 @@ import type { StatusReport } from '../../../src/monitoring/api/status-report.js'
 import { createPool } from '../../../src/pool/offline/create-pool.js';
 import { nativeEnvironment } from '../../../src/pool/environment.js';
 import { openPool } from '../../../src/pool/open-pool.js';
-import { handlePoolRequest } from '../../../src/admin/dispatch.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';
 import { whereIs } from '../../../src/admin/files/where.js';
 import type { Job } from '../../../src/durability/jobs/progress.js';
 import { forgetJournals } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { readFile, writeFile } from '../../pool/pool-rig.js';
+import type { ControlRequest } from '../../../src/admin/operations.js';
+import { askHost } from '../../admin/ask.js';
 
 const root = await mkdtemp(join(tmpdir(), 'ostraka-classes-'));
 const folders = { config: join(root, 'config'), state: join(root, 'state'), run: join(root, 'run') };
@@ -41,7 +42,7 @@ t.teardown(async () => {
   await rm(root, { recursive: true, force: true });
 });
 
-const ask = (request: Parameters<typeof handlePoolRequest>[3]): Promise<unknown> => handlePoolRequest(pool, undefined, null, request);
+const ask = (request: ControlRequest): Promise<unknown> => askHost({ pool }, request);
 const status = (): Promise<StatusReport> => reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
 const blobsOf = async (ino: number): Promise<string[]> =>
   (await whereIs(pool, ino, 0)).blobs.map((blob) => `${blob.class} ${blob.code} on ${blob.shards.toSorted().join()}`);

@@ -3,13 +3,13 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateMultipartUploadCommand, GetBucketLocationCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { environmentIn, freePort } from '../../disk/s3/test-store.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
 const WAIT_MS = 200_000;
 const POOLS = [CLUSTER, `${CLUSTER}.1`];

@@ -1,14 +1,15 @@
 /** Tests the console, /healthz and /metrics on a node that leads nothing, and on the leader. */
 import { get } from 'node:http';
 import t from 'tap';
-import type { ConsoleReport, LoginReport } from '../../../src/monitoring/api/console-protocol.js';
-import type { BucketReport } from '../../../src/monitoring/api/server-report.js';
+import type { ConsoleReport } from '../../../src/monitoring/api/server-report.js';
 import { TOKEN_HEADER, type SignInAnswer } from '../../../src/frontend/console/api/messages.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { checkAccessibility, needsChromium, openBrowser, screenshots, signedIn, visit } from '../../e2e/console/rig.js';
 import { bytesOf } from '../../frontend/s3/operations/fixture.js';
 import { until } from '../../support/pool.js';
+import type { BucketReport } from '../../../src/admin/buckets/reports.js';
+import type { LoginReport } from '../../../src/admin/api/host.js';
 
 t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);

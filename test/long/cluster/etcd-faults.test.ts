@@ -4,12 +4,12 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateBucketCommand, DeleteObjectCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { until, type Teardown } from '../../support/pool.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
 const options = { skip: lacksEtcd(), timeout: 1_100_000 };
 const content = randomBytes(400_000);

@@ -4,11 +4,11 @@ import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import t, { type Test } from 'tap';
 import type { ShareReport } from '../../../src/admin/access/reports.js';
-import type { BucketReport } from '../../../src/monitoring/api/server-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { assuming, callSts } from '../../frontend/s3/sts/fixture.js';
+import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 
 const BUCKETS = ['salaries', 'invoices'] as const;
 const [PART, TAIL] = [bytesOf(5 << 20), bytesOf(1000)];

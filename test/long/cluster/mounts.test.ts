@@ -5,7 +5,6 @@ import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sd
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
-import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
@@ -14,6 +13,7 @@ import { cannotRun } from '../../posix/targets.js';
 import { pidsOf } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
 const skip = lacksEtcd() || (await cannotRun());
 const at = ({ mountpoint }: LoopbackNode, path: string): string => join(mountpoint, path);

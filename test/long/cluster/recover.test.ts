@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { NewKeyReport } from '../../../src/admin/accounts/account-report.js';
 import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
+import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
 void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-recover-'));

@@ -162,11 +162,7 @@ t.test('the Debian package', { skip }, async (t) => {
     t.ok(await machine.runsNextVersion('served'), 'a pool without a mount');
     t.match(await machine.sh('ostraka status served'), /s3 +http:/);
     t.match(await machine.sh('ostraka console enable served --listen 0'), /console at http:/, 'the package has its files');
-    t.match(
-      await machine.sh('ostraka cluster status absent --etcd 127.0.0.1:1 2>&1 || true'),
-      /127.0.0.1:1 +offline/,
-      'and those of gRPC',
-    );
+    t.match(await machine.sh('ostraka cluster status absent --etcd 127.0.0.1:1 2>&1 || true'), /127.0.0.1:1 +offline/, 'and those of gRPC');
     await machine.sh('ostraka stop served');
     await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');
     for (const pool of POOLS) t.equal(await machine.runsNextVersion(pool), pool !== 'alice', pool);

@@ -3,10 +3,10 @@ import { rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { KeyReport, NewKeyReport, RotationReport } from '../../../src/admin/accounts/account-report.js';
 import { mainProgram } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
+import type { NewKeyReport, RotationReport, KeyReport } from '../../../src/admin/accounts/reports.js';
 
 const s3 = await S3Pool.create(t, { mounted: false });
 const { pool } = s3;

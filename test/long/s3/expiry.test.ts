@@ -3,9 +3,10 @@ import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as sdk from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { LifecycleAction, UploadReport } from '../../../src/pool/lifecycle/lifecycle-report.js';
+import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { TestPool, until } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
+import type { UploadReport } from '../../../src/admin/uploads/operations.js';
 
 const DAY_SECONDS = 86_400;
 

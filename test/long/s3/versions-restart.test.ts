@@ -6,8 +6,8 @@ import { must } from '../../../src/base/assert.js';
 import { reachDaemon } from '../../../src/admin/socket/control-client.js';
 import { foldersOf } from '../../../src/config/folders.js';
 import { readDefinition } from '../../../src/config/pool-definition.js';
-import type { VersionReport } from '../../../src/monitoring/api/server-report.js';
 import { sleep, TestPool } from '../../support/pool.js';
+import type { VersionReport } from '../../../src/admin/versions/operations.js';
 
 t.test('a version that is deleted during a restart leaves the mount', async (t) => {
   const pool = await TestPool.create(t);

@@ -13,11 +13,12 @@ import { requestLine, requestText } from '../../../src/monitoring/audit/request-
 import { AuditSearch, type SearchOptions } from '../../../src/monitoring/audit/search.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { ALICE, allFound, AuditRig, ended, readAll } from './rig.js';
+import { callOf } from '../../admin/ask.js';
 
 const DENIED = { status: 403, error: 'AccessDenied' };
 const connection = new AbortController().signal;
 const administer = (rig: AuditRig): Promise<unknown> =>
-  rig.log.control.run({ verb: 'bucket-delete', name: 'old', keepFiles: false }, connection, { uid: 0, user: 'root' }, async () => ({}));
+  rig.control.run(callOf({ verb: 'bucket-delete', name: 'old', keepFiles: false }, { uid: 0, user: 'root' }, connection), async () => ({}));
 
 t.test('a flood of refused requests rotates only its own files', async (t) => {
   const rig = await AuditRig.open(t);
@@ -67,7 +68,7 @@ t.test('lines are bounded and printable, and no deleted key is left out', async 
   const texts = { bucket: long, key: long, version: long, userAgent: long, method: long, address: long };
   rig.log.record(ended({ ...texts, notes: { identity: ALICE, source: long, refusal: long, deletions } }));
   const options = { many: Array.from({ length: 50 }, () => long), deep: JSON.parse('['.repeat(1000) + ']'.repeat(1000)) as unknown };
-  await rig.log.control.run({ verb: 'job', kind: long, action: 'start', options }, connection, undefined, async () => ({}));
+  await rig.control.run(callOf({ verb: 'job', kind: long, action: 'start', options }, undefined, connection), async () => ({}));
   const text = await rig.text();
   t.ok(text.split('\n').every((line) => Buffer.byteLength(line) < LINE_BYTES_MAX));
   t.notMatch(text, /[\x9b\u202e]|\\ud83d/);

@@ -10,6 +10,7 @@ import { AUDIT_BYTES_MIN } from '../../../src/config/limits.js';
 import type { EndedRequest } from '../../../src/frontend/s3/api/audit.js';
 import type { Identity } from '../../../src/frontend/s3/api/caller.js';
 import type { Teardown } from '../../support/pool.js';
+import { ControlAudit } from '../../../src/admin/api/control-audit.js';
 
 export const ALICE = { user: { name: 'alice' }, keyId: 'ALICEKEY' } as Identity;
 
@@ -37,6 +38,7 @@ export class AuditRig {
   readonly logs: string[] = [];
   readonly keys = new Set<string>();
   readonly log: AuditLog;
+  readonly control: ControlAudit;
 
   private constructor(
     readonly folder: string,
@@ -49,6 +51,7 @@ export class AuditRig {
       sizeBytes: () => this.sizeBytes,
       keyExists: (id) => this.keys.has(id),
     });
+    this.control = new ControlAudit(this.log.admin);
   }
 
   static async open(t: Teardown, clock: Clock = systemClock): Promise<AuditRig> {

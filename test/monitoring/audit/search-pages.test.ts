@@ -8,8 +8,8 @@ import type { AuditFilter } from '../../../src/monitoring/audit/filter.js';
 import { PAGE_LINES_MAX, PAGE_READS_MAX, READ_BYTES } from '../../../src/monitoring/audit/limits.js';
 import { filePath, KINDS, lineText, type Kind } from '../../../src/monitoring/audit/line.js';
 import { AuditSearch } from '../../../src/monitoring/audit/search.js';
-import type { AuditPage } from '../../../src/admin/access/reports.js';
-import { CONTROL_LINE_BYTES_MAX } from '../../../src/admin/control-protocol.js';
+import type { AuditPage } from '../../../src/monitoring/api/audit-page.js';
+import { CONTROL_LINE_BYTES_MAX } from '../../../src/admin/limits.js';
 
 const folder = await mkdtemp(join(tmpdir(), 'ostraka-audit-pages-'));
 t.teardown(() => rm(folder, { recursive: true }));

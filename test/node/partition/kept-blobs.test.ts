@@ -3,9 +3,9 @@ import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { handleClassRequest } from '../../../src/admin/classes/operations.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { putObject, TestPartition, until } from '../../support/cluster/partition.js';
+import { ask } from '../../admin/ask.js';
 
 t.test('kept blobs are released after a new checkpoint, and not while that fails', { skip: lacksEtcd() }, async (t) => {
   const partition = await TestPartition.create(t, await TestEtcd.start(t));
@@ -17,8 +17,8 @@ t.test('kept blobs are released after a new checkpoint, and not while that fails
       external.renewCheckpoint = () => Promise.reject(new OperatingError('EIO', 'no store answers'));
       await putObject(pool, 'key', randomBytes(300_000));
       await external.checkpoint();
-      await handleClassRequest(pool, { verb: 'class-define', name: 'COLD', code: '1+1' });
-      await handleClassRequest(pool, { verb: 'class-set', ino: 1, name: 'COLD' });
+      await ask(pool, { verb: 'class-define', name: 'COLD', code: '1+1' });
+      await ask(pool, { verb: 'class-set', ino: 1, name: 'COLD' });
       await until('the data is converted', async () => (await namespace.kept.any()) && !jobs.isActive('convert'));
     }
     const { headPosition } = index;

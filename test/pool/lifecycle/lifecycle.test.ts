@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ruleOf, type RuleArguments } from '../../../src/cli/lifecycle/rule-options.js';
-import type { LifecycleAction, LifecycleStep } from '../../../src/pool/lifecycle/lifecycle-report.js';
+import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { DOUBT_MS } from '../../../src/pool/lifecycle/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycle-service.js';
 import { LIFECYCLE_SETTING } from '../../../src/frontend/s3/api/lifecycle.js';
@@ -14,6 +14,7 @@ import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-stor
 import { ARCHIVE } from '../../namespace/classes/fixture.js';
 import { O_WRONLY, root, writeFile } from '../../namespace/fixture.js';
 import { BucketRig, owner } from '../../namespace/objects/fixture.js';
+import { askHost } from '../../admin/ask.js';
 
 /** Noon of day 0. A period of N days therefore ends when day N + 1 begins. */
 const START_MS = Date.UTC(2040, 0, 1, 12);
@@ -53,12 +54,15 @@ class Rig {
   }
 
   async rule(options: RuleArguments, id = 'rule'): Promise<void> {
-    await this.service.handle({
-      verb: 'lifecycle-set',
-      bucket: 'photos',
-      document: JSON.stringify({ Rules: [ruleOf(id, options)] }),
-      merge: true,
-    });
+    await askHost(
+      { lifecycle: this.service },
+      {
+        verb: 'lifecycle-set',
+        bucket: 'photos',
+        document: JSON.stringify({ Rules: [ruleOf(id, options)] }),
+        merge: true,
+      },
+    );
   }
 
   /** Moves the clock to the start of a day, and returns what the scheduler then does. */
@@ -98,7 +102,7 @@ t.test('expiry by prefix, tag, size and date, at the first midnight after the pe
   t.strictSame([await rig.day(5), await rig.day(6), await rig.day(7)], [[], ['expire dated'], []]);
   t.strictSame(await rig.day(8), ['expire size/101', 'expire size/109']);
   t.strictSame(await rig.objects.list(), ['logsbook', 'off', 'one', 'size/100', 'size/110', 'wrong']);
-  t.match(await rig.service.handle({ verb: 'lifecycle-show', bucket: 'photos' }), {
+  t.match(await askHost({ lifecycle: rig.service }, { verb: 'lifecycle-show', bucket: 'photos' }), {
     last_pass: { expired: 2, examined: 8 },
   });
 });
@@ -236,7 +240,7 @@ t.test('uploads are aborted, and a dry run changes nothing', async (t) => {
   const position = rig.objects.pool.index.headPosition;
   const document = JSON.stringify({ Rules: [ruleOf('new', { expire: '1d' })] });
   const dryRun = { document, atMs: START_MS + 2 * DAY_MS };
-  t.match(((await service.handle({ verb: 'lifecycle-run', bucket: 'photos', dryRun })) as LifecycleStep).actions, [
+  t.match((await askHost({ lifecycle: service }, { verb: 'lifecycle-run', bucket: 'photos', dryRun })).actions, [
     { action: 'expire', key: 'up/file', rule: 'new' },
   ]);
   t.strictSame([rig.objects.pool.index.headPosition, rig.recorded], [position, []]);
@@ -254,10 +258,10 @@ t.test("the pool's setting expires idle uploads that no rule covers", async (t) 
   t.strictSame(await rig.day(100, 1000), [], 'it is off');
   await objects.putPart(busy, 1, part);
   rig.uploadExpiryDays = 7;
-  t.strictSame(await service.handle({ verb: 'lifecycle-list' }), []);
-  t.strictSame(await service.handle({ verb: 'lifecycle-list', withUploads: true }), ['photos']);
+  t.strictSame(await askHost({ lifecycle: service }, { verb: 'lifecycle-list' }), []);
+  t.strictSame(await askHost({ lifecycle: service }, { verb: 'lifecycle-list', withUploads: true }), ['photos']);
   await objects.putPart(slow, 1, part, async () => {
-    const { actions } = (await service.handle({ verb: 'lifecycle-run', bucket: 'photos', dryRun: {} })) as LifecycleStep;
+    const { actions } = await askHost({ lifecycle: service }, { verb: 'lifecycle-run', bucket: 'photos', dryRun: {} });
     t.match(actions, { length: 1, 0: { action: 'abort', key: 'idle', size: 4, rule: 'upload-expiry' } });
     t.strictSame(await rig.day(100, 1000), ['abort idle'], 'an upload whose part is arriving stays');
   });

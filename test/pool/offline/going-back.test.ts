@@ -9,8 +9,6 @@ import { readDefinition } from '../../../src/config/pool-definition.js';
 import type { BackupResult } from '../../../src/pool/jobs/backup-job.js';
 import { discardUnknownData, Recovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { handleClassRequest } from '../../../src/admin/classes/operations.js';
-import { handleDiskRequest } from '../../../src/admin/disks/operations.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';
 import type { JobOptions } from '../../../src/durability/jobs/job.js';
 import { backupName } from '../../../src/durability/recover/index-backups.js';
@@ -22,6 +20,7 @@ import { pattern } from '../../namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { longOnly } from '../../support/tier.js';
 import { caller, O_RDWR, PoolRig, readFile, writeFile } from '../pool-rig.js';
+import { ask } from '../../admin/ask.js';
 
 const content = pattern(600_000, 1);
 const quiet = (): void => undefined;
@@ -36,7 +35,7 @@ async function runJob({ jobs }: Pool, kind: string, options?: JobOptions): Promi
 const backUp = async (pool: Pool): Promise<string> => ((await runJob(pool, 'snapshot')) as BackupResult).name;
 
 async function convert(pool: Pool, ino: number): Promise<void> {
-  await handleClassRequest(pool, { verb: 'class-define', name: 'COLD', code: '1+1' });
+  await ask(pool, { verb: 'class-define', name: 'COLD', code: '1+1' });
   await pool.namespace.classes.set(ino, 'COLD');
   await runJob(pool, 'convert');
 }
@@ -165,8 +164,8 @@ t.test('an imported index frees nothing that the newer one knew, until the opera
   const status = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
   t.equal(status.recovery_undecided, true);
   t.match(status.messages.join(), 'The index was restored');
-  const environment = { clock: systemClock, checkNew: async () => [] };
-  await t.rejects(handleDiskRequest(pool, { verb: 'disk-remove', disk: '3', force: false }, environment), {
+  const environment = { clock: systemClock, checkNewDisk: async () => [] };
+  await t.rejects(ask(pool, { verb: 'disk-remove', disk: '3', force: false }, environment), {
     message: /before the recovery/,
   });
   const added = await writeFile(pool, 'added', content);
@@ -216,11 +215,7 @@ t.test('a disk that holds the newest backup is replaced, and the backup is writt
   await backUp(pool);
   const directory = join(rig.root, 'disk3');
   await mkdir(directory);
-  await handleDiskRequest(
-    pool,
-    { verb: 'disk-replace', disk: '1', directory, force: false },
-    { clock: systemClock, checkNew: async () => [] },
-  );
+  await ask(pool, { verb: 'disk-replace', disk: '1', directory, force: false }, { clock: systemClock, checkNewDisk: async () => [] });
   await t.resolves(until('there is a second backup', async () => (await backupsOf(rig)).length > 1, 120_000));
 });
 

@@ -4,7 +4,6 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { ClassRequest } from '../../../src/monitoring/api/class-report.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { locationIn } from '../../../src/durability/survey/rows.js';
 import type { Row } from '../../../src/index/api/index-store.js';
@@ -13,6 +12,7 @@ import { decodeExtent } from '../../../src/index/schema/extent-row.js';
 import { decodeInode, hasName, ROOT_INO } from '../../../src/index/schema/inode-row.js';
 import { parseExtentKey, parseNumberKey, TABLES } from '../../../src/index/schema/tables.js';
 import type { Rows } from '../world/replicas.js';
+import type { ControlRequest, Verb } from '../../../src/admin/operations.js';
 
 const NAMES = ['STANDARD', 'A', 'B'];
 const GROUP = 'g';
@@ -21,7 +21,7 @@ const inTable = (rows: Rows, table: number): Row[] =>
   [...rows].flatMap(([key, value]) => (parseInt(key.slice(0, 2), 16) === table ? { key: Buffer.from(key, 'hex'), value } : []));
 
 /** @param rows those of the index */
-export function chooseClassRequest(pool: Pool, rows: Rows, random: Random): ClassRequest {
+export function chooseClassRequest(pool: Pool, rows: Rows, random: Random): ControlRequest<Extract<Verb, `class-${string}`>> {
   const pick = <T>(some: readonly T[]): T => must(some[random.below(some.length)], 'there are some');
   const { defined } = pool.namespace.classes;
   const { m: parityMin, members } = pool.diskSet.membership;

@@ -202,7 +202,7 @@ export class RoutingRig {
       peers: node.peers,
       masterKey: this.options.masterKey,
       socketOf,
-      nodeSocket: '',
+      nodeSocket: () => '',
       log,
     });
     this.#closing.push(() => front.drain().finally(() => leadership.close()));

@@ -1,5 +1,8 @@
 /** What the browser application and the console's server agree on. The browser imports this file, so it must need nothing of Node. */
 
+/** The beginning of every path of the admin API, which takes bearer tokens instead of sessions. */
+export const API_PATH = '/api/v1/';
+
 /** The header that carries a session's token. */
 export const TOKEN_HEADER = 'x-console-token';
 /** Control requests with the same value of this header count as one connection, as a paged task needs. */

@@ -4,7 +4,7 @@ import type { PathStore } from '../../../namespace/api/path-store.js';
 import type { SnapshotStore } from '../../../namespace/api/snapshots.js';
 import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
-import type { SiteRequest } from '../../s3/api/site.js';
+import type { SiteRequest, Site } from '../../s3/api/site.js';
 import type { Target } from '../../s3/protocol/target.js';
 import type { Actor, LocalUser } from './route.js';
 
@@ -16,6 +16,8 @@ export interface AuditedAction {
 
 /** What the daemon does for the console. */
 export interface ConsoleBackend {
+  /** The admin API. Closing it interrupts its requests. */
+  readonly api: Pick<Site, 'answer'> & { close(): void };
   /** Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts. @throws OperatingError */
   control(message: unknown, connection: AbortSignal, actor: Actor): Promise<unknown>;
   /** Presigns a download with a user's own key. @throws OperatingError */

@@ -1,6 +1,7 @@
 /** Validates a bucket's lifecycle configuration. It has the form of the AWS CLI's JSON, and is stored as such in the bucket's settings. */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
+import type { Infer } from '../../../base/data/schemas.js';
 import { crashOnBug } from '../../../base/errors.js';
 import { DAY_MS, KEY_BYTES_MAX } from '../../../base/limits.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
@@ -20,7 +21,7 @@ const tag = v.strictObject({ Key: text, Value: text });
 const conditions = { Prefix: v.optional(text), ObjectSizeGreaterThan: number, ObjectSizeLessThan: number };
 const moment = { Days: number, Date: v.optional(text) };
 const noncurrent = { NoncurrentDays: number, NewerNoncurrentVersions: number };
-const rule = v.strictObject({
+export const ruleSchema = v.strictObject({
   ID: v.optional(text, ''),
   Status: v.picklist(['Enabled', 'Disabled']),
   /** The obsolete form of a filter. */
@@ -39,10 +40,13 @@ const rule = v.strictObject({
   AbortIncompleteMultipartUpload: v.optional(v.strictObject({ DaysAfterInitiation: number })),
 });
 export const MINIMUM_SIZES = ['varies_by_storage_class', 'all_storage_classes_128K'] as const;
-const configuration = v.strictObject({ TransitionDefaultMinimumObjectSize: v.optional(v.picklist(MINIMUM_SIZES)), Rules: v.array(rule) });
+const configuration = v.strictObject({
+  TransitionDefaultMinimumObjectSize: v.optional(v.picklist(MINIMUM_SIZES)),
+  Rules: v.array(ruleSchema),
+});
 
 export type Configuration = v.InferOutput<typeof configuration>;
-export type Rule = Configuration['Rules'][number];
+export type Rule = Infer<typeof ruleSchema>;
 export type Moment = Pick<NonNullable<Rule['Expiration']>, 'Days' | 'Date'>;
 export type Noncurrent = NonNullable<Rule['NoncurrentVersionExpiration']>;
 
@@ -110,7 +114,7 @@ function* ruleFaults(each: Rule): Generator<string> {
 }
 
 /** Gives each rule an ID, and each date and class its usual spelling. */
-function normalise(rules: Rule[]): void {
+function normalise(rules: Configuration['Rules']): void {
   const ids = new Set(rules.map(({ ID }) => ID));
   let number = 0;
   for (const each of rules) {

@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CreateBucketCommand, type S3Client } from '@aws-sdk/client-s3';
 import type { ClusterReport } from '../../../../src/cluster/api/cluster-report.js';
-import type { NewKeyReport } from '../../../../src/admin/accounts/account-report.js';
 import type { StatusReport } from '../../../../src/monitoring/api/status-report.js';
 import { environmentIn, killAllIn, TestStore, type StoreKind } from '../../../disk/s3/test-store.js';
 import { leaveNothing } from '../../janitor.js';
@@ -14,6 +13,7 @@ import { TestEtcd, type EtcdMember } from '../etcd.js';
 import { s3ClientOf } from './load.js';
 import { Network, type NetworkHost } from './network.js';
 import type { StoreChange } from './spy-target.js';
+import type { NewKeyReport } from '../../../../src/admin/accounts/reports.js';
 
 export const NAME = 'far';
 export const PORTS = { etcd: 2379, etcdPeers: 2380, store: 9000, s3: 8000, peers: 8001 };

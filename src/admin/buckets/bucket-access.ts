@@ -3,12 +3,12 @@ import { OperatingError } from '../../base/errors.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
 import { isPublicGrant } from '../../frontend/s3/access/acl.js';
 import { PUBLIC_BLOCKS, type BucketRules } from '../../frontend/s3/access/bucket-rules.js';
-import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import type { BucketAccessReport, BucketReport } from '../../monitoring/api/server-report.js';
-import { authoriserOf, type AccessContext } from './authoriser.js';
+import { type AccessContext, authoriserOf } from '../access/authoriser.js';
+import type { BucketReport, BucketAccessReport } from './reports.js';
 
 /** An omitted value is unchanged. */
 export interface AccessChange {

@@ -1,0 +1,89 @@
+/** What the handlers of operations work on. The daemon provides both interfaces, and a node of a cluster provides the `Service`. */
+import * as v from 'valibot';
+import type { Clock } from '../../base/async/clock.js';
+import { about, count, texts, type Infer, flag, text } from '../../base/data/schemas.js';
+import type { Log } from '../../base/log.js';
+import type { ClusterReport } from '../../cluster/api/cluster-report.js';
+import type { ConsoleSettings } from '../../config/console-settings.js';
+import type { S3Settings } from '../../config/s3-settings.js';
+import type { Mount } from '../../frontend/api/mount.js';
+import type { EventService } from '../../monitoring/alerts/event-service.js';
+import type { S3Report, ConsoleReport } from '../../monitoring/api/server-report.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
+import type { TrafficHistory } from '../../monitoring/api/traffic-report.js';
+import type { AuditLog } from '../../monitoring/audit/audit-log.js';
+import type { Caller } from '../../monitoring/audit/caller.js';
+import type { ObjectStore } from '../../namespace/api/object-store.js';
+import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
+import type { LifecycleService } from '../../pool/lifecycle/lifecycle-service.js';
+import type { Pool } from '../../pool/pool.js';
+import type { Tasks } from './paged-task.js';
+
+export const stopProgressSchema = v.object({
+  /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
+  step: about('It is `serving` unless a stop was requested.', v.picklist(['serving', 'unmounting', 'closing'])),
+  dirty_bytes: about("Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown.", count),
+  unsynced_bytes: about('Data that is stored, and waits for a sync.', count),
+  changes: about('The changes of the index that are not durable.', count),
+  late_disks: about('The paths of the disks that have not answered for a while.', texts),
+  /** `command` and `reading` mean that a command has opened the pool, for changes or read-only. Format version 1 omits this. */
+  opened_for: v.optional(v.picklist(['mount', 'serving', 'command', 'reading'])),
+});
+export type StopProgress = Infer<typeof stopProgressSchema>;
+
+export const stoppedSchema = v.object({ pid: count, stalled_disks: texts, durable: flag, served: flag });
+
+export const loginReportSchema = v.object({ url: text, expires_at: about('Seconds since 1970.', count) });
+export type LoginReport = Infer<typeof loginReportSchema>;
+
+export interface Origin {
+  /** Aborts when no further request will follow. */
+  readonly connection: AbortSignal;
+  /** It is undefined for a command that has not introduced itself. */
+  readonly caller: Caller | undefined;
+}
+
+/** The process that answers on a control socket. */
+export interface Service {
+  status(origin: Origin): Promise<StatusReport>;
+  writers(): Promise<{ readonly mountpoint: string | null; readonly paths: readonly string[] }>;
+  /** Returns whether the process stays up for other connections. */
+  release(): boolean;
+  /** Resolves with true if the pool is served without a mount. */
+  restart(command: readonly string[]): Promise<boolean>;
+  stop(lazy: boolean): Promise<Omit<Infer<typeof stoppedSchema>, 'pid'>>;
+  stopProgress(): StopProgress;
+  configureS3(settings: S3Settings | undefined): Promise<S3Report | null>;
+  configureConsole(settings: ConsoleSettings | undefined): Promise<ConsoleReport | null>;
+  login(origin: Origin): Promise<LoginReport>;
+  clusterReport(): Promise<ClusterReport>;
+}
+
+/** The rest of a cluster, as one partition sees it. */
+export interface RestOfCluster {
+  readonly partition: number;
+  /** Lists the buckets that a user owns in the other partitions. */
+  bucketsOf(user: string): Promise<string[]>;
+}
+
+/** An open pool with its services. */
+export interface Host {
+  readonly pool: Pool;
+  readonly store: ObjectStore;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly mount: Mount | undefined;
+  /** Null unless S3 is enabled. */
+  readonly server: S3Report | null;
+  readonly cluster: RestOfCluster | undefined;
+  readonly tasks: Tasks;
+  readonly scheduler: SnapshotScheduler;
+  readonly lifecycle: LifecycleService;
+  readonly events: EventService;
+  readonly audit: AuditLog;
+  readonly metrics: { text(): Promise<string>; history(after: number | undefined): Promise<TrafficHistory> };
+  /** The names that a token's scope may have, each with whether a pattern can stand for it. */
+  readonly scopes: ReadonlyMap<string, boolean>;
+  /** Checks a place that is to become a disk, and resolves with warnings. The simulation replaces it. @throws OperatingError */
+  readonly checkNewDisk: (pool: Pool, place: string, zone: string | undefined, replaces?: number) => Promise<readonly string[]>;
+}

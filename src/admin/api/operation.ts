@@ -1,0 +1,127 @@
+/** Defines what the declaration of an operation contains. ../operations.ts lists all of them, and ../README.md says who reads what. */
+import * as v from 'valibot';
+import type { Infer } from '../../base/data/schemas.js';
+import type { Origin, Host, Service } from './host.js';
+
+export type Fields = Readonly<Record<string, unknown>>;
+export type AnyRequest = Fields & { readonly verb: string };
+
+/**
+ * Who may call an operation besides the control socket. A stolen session or token must not be able to run a program, or to change who can
+ * reach or unlock the pool. A token may therefore call a `named` operation only if its scope has that very name.
+ */
+export const ACCESS = {
+  console: { console: true, named: false },
+  token: { console: false, named: false },
+  'console-or-named': { console: true, named: true },
+  named: { console: false, named: true },
+} as const;
+
+/** The partitions of a cluster that answer an operation. Without a route, the partition that was asked does. */
+type Route<Request, Answer> =
+  /** The accounts belong to partition 0. */
+  | 'accounts'
+  /** Each partition gets the request in turn, with its own addresses of the stores. */
+  | 'stores'
+  /** The bucket's partition answers. With `creates`, a bucket that does not exist is given to the emptiest partition. */
+  | { readonly bucket: (request: Request) => string | undefined; readonly creates?: true }
+  /** All partitions answer. */
+  | { readonly merge: (answers: readonly Answer[], request: Request) => Answer };
+
+/** Only the fields that a rule names are recorded, so a secret stays out of the audit log. */
+interface AuditRule<Request, Answer> {
+  /**
+   * `name` is recorded under the operation's first word, as `bucket` for bucket-create. Take an access key from the answer instead: one
+   * that does not exist may be a secret that was pasted by mistake.
+   */
+  readonly fields?: readonly (keyof Request & string)[];
+  readonly answer?: readonly Exclude<keyof Answer & string, 'secret_key' | 'token' | 'url'>[];
+  /** The name under which the action is recorded. The default is that of the operation. */
+  readonly as?: (request: Request) => string;
+  /** By default a request is recorded if it changes something. */
+  readonly when?: (request: Request) => boolean;
+  /** A node passes the request on to a leader, which records it. */
+  readonly byLeader?: true;
+}
+
+/** Long work that takes several requests on one connection. */
+export interface Steps<Request, Answer> {
+  /** The operation that takes the later steps. */
+  readonly verb: string;
+  /** Returns the fields of the next request, or undefined after the last step. */
+  readonly next: (answer: Answer, request: Request) => Fields | undefined;
+  /** Combines the answers so far with the next one. */
+  readonly join: (total: Answer, step: Answer) => Answer;
+}
+
+interface Declaration<On, Request, Answer> {
+  readonly summary: string;
+  readonly access: keyof typeof ACCESS;
+  /** Some requests name a path on the server, and need this name in the token's scope. */
+  readonly extraScope?: { readonly name: string; readonly when: (request: Request) => boolean };
+  /** Whether a request changes the pool or its tree. If not, a read-only token may send it, and a command opens the pool read-only. */
+  readonly changes: boolean | ((request: Request) => boolean);
+  /** The answer gives access to the contents of files, so a read-only token is refused. */
+  readonly discloses?: true;
+  readonly audit?: AuditRule<Request, Answer>;
+  readonly route?: Route<Request, Answer>;
+  readonly steps?: Steps<Request, Answer>;
+  /** The daemon answers it even while it closes the pool. */
+  readonly whileStopping?: true;
+  /** It may close the HTTP server before the answer is known. */
+  readonly closesServers?: true;
+  /** Converts the answer for the HTTP API. */
+  readonly json?: (answer: Answer) => unknown;
+  /** @throws OperatingError */
+  readonly run: (on: On, request: Request, origin: Origin) => Answer | Promise<Answer>;
+}
+
+interface Signature<Name extends string, Request extends v.ObjectEntries, Answer extends v.GenericSchema> {
+  readonly name: Name;
+  readonly request: Request;
+  readonly answer: Answer;
+}
+
+/** An operation as the code that serves all of them sees it. */
+export type OperationOn<On> = Signature<string, v.ObjectEntries, v.GenericSchema> & Declaration<On, Fields, unknown>;
+
+export type Parsed<Request extends v.ObjectEntries> = v.InferOutput<v.StrictObjectSchema<Request, undefined>>;
+
+type Declare<On, Extra> = <const Name extends string, Request extends v.ObjectEntries, Answer extends v.GenericSchema>(
+  declaration: Signature<Name, Request, Answer> & Declaration<On, NoInfer<Parsed<Request>>, NoInfer<Infer<Answer>>>,
+) => Signature<Name, Request, Answer> & Declaration<On, Fields, unknown> & Extra;
+
+/** Returns a function that checks the parts of a declaration against its schemas. The table passes them only what those accept. */
+export function declaring<On, Extra extends object>(extra: Extra): Declare<On, Extra> {
+  return ((declaration: object) => ({ ...declaration, ...extra })) as Declare<On, Extra>;
+}
+
+/** Declares an operation on an open pool. */
+export const operation = declaring<Host, { readonly on: 'pool' }>({ on: 'pool' });
+
+/** Declares an operation on the process. In a cluster the node answers it. */
+export const serviceOperation = declaring<Service, { readonly on: 'service' }>({ on: 'service' });
+
+export type Operation = (OperationOn<Host> & { readonly on: 'pool' }) | (OperationOn<Service> & { readonly on: 'service' });
+
+/** A request that its operation's schema has accepted. */
+export interface Call<Op = Operation> extends Origin {
+  readonly operation: Op;
+  readonly request: AnyRequest;
+}
+
+/** A call without its origin. */
+export type Asked<Op = Operation> = Pick<Call<Op>, 'operation' | 'request'>;
+
+export function isChange({ operation: { changes }, request }: Asked): boolean {
+  return typeof changes === 'boolean' ? changes : changes(request);
+}
+
+/** The answer of an operation that has nothing to report. */
+export const nothing = v.object({});
+
+/** The route of a request that has the field `bucket`. */
+export const ofBucket = { bucket: ({ bucket }: { readonly bucket: string }): string => bucket };
+
+export const always = (): boolean => true;
+export const never = (): boolean => false;

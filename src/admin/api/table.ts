@@ -1,0 +1,32 @@
+/** Finds the operation that a message names, and validates the message. */
+import * as v from 'valibot';
+import { assert } from '../../base/assert.js';
+import { refuse } from '../../base/errors.js';
+import { fieldsOf } from '../../monitoring/audit/filter.js';
+import type { Operation, Asked } from './operation.js';
+
+export type Listed = Pick<Operation, 'name' | 'request'>;
+
+export class OperationTable<Op extends Listed = Operation> {
+  readonly #byName: ReadonlyMap<unknown, Op>;
+
+  constructor(readonly all: readonly Op[]) {
+    this.#byName = new Map(all.map((operation) => [operation.name, operation]));
+    assert(this.#byName.size === all.length, 'each operation has a name of its own');
+  }
+
+  get(name: unknown): Op | undefined {
+    return this.#byName.get(name);
+  }
+
+  /** Fills in the defaults, so that a daemon of an earlier version accepts the result too. @throws OperatingError EINVAL */
+  parse(message: unknown): Asked<Op> {
+    const { verb, ...fields } = fieldsOf(message);
+    const operation = this.get(verb) ?? refuse('EINVAL', 'the request is not valid at "verb": there is no such operation');
+    const { success, output, issues } = v.safeParse(v.strictObject(operation.request), fields);
+    if (success) return { operation, request: { verb: operation.name, ...output } };
+    const [{ expected, input, message: reason }] = issues;
+    const cause = expected === 'never' ? 'there is no such field' : input === undefined ? 'the field is missing' : reason;
+    return refuse('EINVAL', `the request is not valid at "${v.getDotPath(issues[0]) ?? ''}": ${cause}`);
+  }
+}

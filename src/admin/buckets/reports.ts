@@ -1,0 +1,39 @@
+/** Buckets as `--json` prints them. The field names are stable. Times are seconds since 1970. */
+import * as v from 'valibot';
+import { text, about, count, flag, type Infer, texts } from '../../base/data/schemas.js';
+import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
+
+export const bucketReportSchema = v.object({
+  bucket: text,
+  partition: about('It is present in a cluster.', v.optional(count)),
+  path: about("The directory's path from the root of the pool, or null if the index is damaged.", v.nullable(text)),
+  owner: about('Null if the bucket belongs to no user.', v.nullable(text)),
+  published: about('The bucket was created for an existing directory.', flag),
+  uid: about('The owner of new files. Null if they belong to the user who stores them.', v.nullable(count)),
+  gid: v.nullable(count),
+  created_at: count,
+  versioning: about('Null if versioning was never enabled.', v.nullable(v.picklist(['enabled', 'suspended']))),
+  /** Null without Object Lock. */
+  object_lock: v.nullable(
+    v.object({
+      /** One of `days` and `years` is null. */
+      default_retention: v.nullable(
+        v.object({ mode: v.picklist(['governance', 'compliance']), days: v.nullable(count), years: v.nullable(count) }),
+      ),
+      bypass: v.picklist(BYPASS_CHOICES),
+    }),
+  ),
+  /** `objects` means that the bucket is not public, but that the ACLs of some of its objects may be. */
+  public: v.picklist(['yes', 'objects', 'no']),
+});
+export type BucketReport = Infer<typeof bucketReportSchema>;
+
+export const bucketAccessReportSchema = v.object({
+  policy: about('The document.', v.nullable(text)),
+  policy_unreadable: about('If the policy cannot be parsed, every request to the bucket is refused.', flag),
+  /** A grantee is `user NAME`, `bucket-owner`, `everyone`, `authenticated` or `log-delivery`. */
+  acl: v.array(v.object({ grantee: text, permission: text })),
+  ownership: v.nullable(text),
+  public_access_blocks: about('The Block Public Access settings that are on, for the bucket or for the server.', texts),
+});
+export type BucketAccessReport = Infer<typeof bucketAccessReportSchema>;

@@ -1,0 +1,32 @@
+/** Checks a directory or store that is to become a disk. */
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { probeDisk } from '../../monitoring/health/probe.js';
+import { checkCandidate, fileSystemWarnings } from '../../pool/members/candidates.js';
+import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/devices.js';
+import { isSamePlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
+import type { Pool } from '../../pool/pool.js';
+
+/** @throws OperatingError if the directory is unsuitable */
+export async function checkNewDisk(pool: Pool, path: string, zone: string | undefined, replaces?: number): Promise<string[]> {
+  const members = pool.diskSet.members();
+  if (isStoreAddress(path)) {
+    // An emptied store may take the place of the disk that it was.
+    const places = members.map(({ member, disk }) => ({ place: disk?.directory ?? member.directory, online: disk !== undefined, member }));
+    const inUse = places.filter(({ place, online, member }) => online || member.number !== replaces || !isSamePlace(place, path));
+    refuseOverlap(
+      path,
+      inUse.map(({ place }) => place),
+    );
+  } else if (members.some(({ member }) => member.voter && isStoreAddress(member.directory))) throw notAStore(path);
+  const candidate = await checkCandidate(path, 'data');
+  const staying = members.filter(({ member }) => member.role === 'data' && member.number !== replaces);
+  const others = await Promise.all(
+    staying.map(async ({ member, disk }): Promise<PlacedDisk> => {
+      const probe = disk && (await probeDisk(disk));
+      const fileSystem = probe?.outcome === 'answered' ? probe.capacity.fileSystem : undefined;
+      return { directory: disk?.directory ?? member.directory, fileSystem, zone: member.zone };
+    }),
+  );
+  const shared = await sharedDeviceWarnings([...others, { ...candidate, zone }], { involving: candidate.directory });
+  return [...fileSystemWarnings([candidate]), ...shared, ...(await tryStores([path]))];
+}

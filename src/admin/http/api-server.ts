@@ -1,0 +1,144 @@
+/** Answers the requests of the HTTP API on the console's server: it checks the token, and runs the operation that the path names. */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import type { Clock } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import { packageVersion } from '../../base/package-root.js';
+import { ownUid } from '../../config/folders.js';
+import { JSON_BYTES_MAX } from '../../frontend/console/api/limits.js';
+import { API_PATH } from '../../frontend/console/api/messages.js';
+import { digestOf } from '../../frontend/console/api/secrets.js';
+import { readJson } from '../../frontend/console/bodies.js';
+import { ControlConnections } from '../../frontend/console/control-connections.js';
+import { bytesResponse, errorResponse, jsonResponse } from '../../frontend/console/responses.js';
+import { isRead, refuse, bearerToken } from '../../frontend/console/screen.js';
+import type { S3Response } from '../../frontend/s3/api/exchange.js';
+import type { SiteRequest } from '../../frontend/s3/api/site.js';
+import { parseQuery } from '../../frontend/s3/protocol/target.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { type Call, isChange, type Fields, type Asked } from '../api/operation.js';
+import type { OperationTable } from '../api/table.js';
+import { GATHERED_ITEMS_MAX } from '../limits.js';
+import { scopeRefusal, requestRefusal } from '../tokens/scope.js';
+import { readTokens, type Token } from '../tokens/token-store.js';
+import { openApiDocument, queryTypes } from './openapi.js';
+import { TASK_HEADER, POOL_HEADER } from './protocol.js';
+
+export interface ApiOptions {
+  readonly table: OperationTable;
+  readonly index: Pick<IndexStore, 'get'>;
+  readonly clock: Clock;
+  /** Runs and records a request, as if it had come over the control socket of that pool. @throws OperatingError */
+  readonly control: (call: Call, pool: string | undefined) => Promise<unknown>;
+}
+
+/** The name under which the audit log records a refused request. */
+const REFUSED = 'AdminApi';
+
+export class ApiServer {
+  readonly #options: ApiOptions;
+  readonly #connections: ControlConnections;
+  #document: Buffer | undefined;
+
+  constructor(options: ApiOptions) {
+    this.#options = options;
+    this.#connections = new ControlConnections(options.clock);
+  }
+
+  /** Interrupts the requests in progress. */
+  close(): void {
+    this.#connections.close();
+  }
+
+  /** @throws OperatingError, S3Error */
+  async answer(request: SiteRequest): Promise<S3Response> {
+    const { table, index, clock } = this.#options;
+    const [path = ''] = request.url.split('?', 1);
+    const name = path.slice(API_PATH.length);
+    if (name === 'openapi.json' && isRead(request)) {
+      await request.admit(undefined);
+      this.#document ??= Buffer.from(JSON.stringify(openApiDocument(table, await packageVersion())));
+      return bytesResponse(200, 'application/json', this.#document);
+    }
+    const operation = table.get(name);
+    const deny = (status: number, message: string, hint?: string): Promise<S3Response> => {
+      request.record({ operation: operation === undefined ? REFUSED : `${REFUSED} ${name}`, identity: undefined, failed: true });
+      return refuse(request, status, message, hint);
+    };
+    const secret = bearerToken(request);
+    const token = secret === undefined ? undefined : (await readTokens(index)).find(({ sha256 }) => sha256 === digestOf(secret));
+    if (token === undefined) return deny(401, 'the request needs a valid bearer token', 'Create one with "ostraka token create".');
+    if ((token.expires_at ?? Infinity) <= clock.now().seconds) return deny(401, `the token "${token.name}" has expired`);
+    const outOfScope = operation && scopeRefusal(token, operation, table);
+    if (outOfScope !== undefined) return deny(403, outOfScope);
+    await request.admit(`token:${token.name}`);
+    if (operation === undefined)
+      throw new OperatingError('ENOENT', 'there is no such operation', { hint: `${API_PATH}openapi.json lists them.` });
+    const types = isRead(request) ? queryTypes(operation) : undefined;
+    if (types === undefined && request.method !== 'POST')
+      return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });
+    const query = parseQuery(request.url.slice(path.length + 1));
+    const parsed = table.parse({ ...(types === undefined ? await bodyFields(request, query) : queryFields(query, types)), verb: name });
+    const refusal = requestRefusal(token, parsed);
+    return refusal === undefined ? this.#run(request, token, parsed) : deny(403, refusal);
+  }
+
+  async #run({ headers, client }: SiteRequest, token: Token, first: Asked): Promise<S3Response> {
+    const { steps, closesServers, json } = first.operation;
+    const caller = { uid: ownUid(), user: `token:${token.name}`, address: client.address };
+    const task = steps && headers.has(TASK_HEADER) ? `${token.sha256} ${headers.get(TASK_HEADER)}` : undefined;
+    let [begun, continues] = [false, false];
+    try {
+      const answer = await this.#connections.run(task, async (connection) => {
+        begun = true;
+        const send = (call: Asked): Promise<unknown> => this.#options.control({ ...call, connection, caller }, headers.get(POOL_HEADER));
+        return task === undefined ? this.#complete(first, send, connection) : send(first);
+      });
+      continues = steps?.next(answer, first.request) !== undefined;
+      return jsonResponse(json === undefined ? answer : json(answer));
+    } catch (error) {
+      if (closesServers === true && begun && this.#connections.isClosed) return { status: 202 };
+      throw error;
+    } finally {
+      if (task !== undefined && begun && !continues) this.#connections.end(task);
+    }
+  }
+
+  /** Takes all steps of long work, and joins their answers. */
+  async #complete(first: Asked, send: (call: Asked) => Promise<unknown>, connection: AbortSignal): Promise<unknown> {
+    const { steps } = first.operation;
+    let total = await send(first);
+    for (let next = steps?.next(total, first.request); steps && next && !connection.aborted; next = steps.next(total, first.request)) {
+      total = steps.join(total, await send(this.#options.table.parse({ ...next, verb: steps.verb })));
+      const [name, list] =
+        Object.entries(fieldsOf(total)).find(([, each]) => Array.isArray(each) && each.length > GATHERED_ITEMS_MAX) ?? [];
+      if (name === undefined || !Array.isArray(list)) continue;
+      // A change must not be abandoned for the length of its report.
+      if (isChange(first)) total = { ...fieldsOf(total), [name]: list.slice(0, GATHERED_ITEMS_MAX) };
+      else
+        throw new OperatingError('E2BIG', `the answer has more than ${GATHERED_ITEMS_MAX} items`, {
+          hint: `Fetch it step by step, with the header ${TASK_HEADER}.`,
+        });
+    }
+    return total;
+  }
+}
+
+/** A parameter that is silently ignored could turn a dry run into a real one. */
+async function bodyFields(request: SiteRequest, query: ReadonlyMap<string, string>): Promise<Fields> {
+  if (query.size > 0) throw new OperatingError('EINVAL', 'a POST takes its fields in the body, and none in the URL');
+  const body = request.bodyBytes === 0 ? {} : await readJson(request, v.unknown(), JSON_BYTES_MAX);
+  if (body !== fieldsOf(body) || Array.isArray(body)) throw new OperatingError('EINVAL', 'the body must be a JSON object');
+  return fieldsOf(body);
+}
+
+/** A text that does not have its field's type is left for the schema to refuse. */
+function queryFields(query: ReadonlyMap<string, string>, types: ReadonlyMap<string, unknown>): Fields {
+  const fields = [...query].map(([name, value]) => {
+    if (value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
+    const isValue = types.get(name) !== 'string' && /^(true|false|-?(0|[1-9]\d*)(\.\d+)?)$/i.test(value);
+    return [name, isValue ? (JSON.parse(value.toLowerCase()) as unknown) : value] as const;
+  });
+  return Object.fromEntries(fields);
+}

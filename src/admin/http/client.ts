@@ -1,0 +1,78 @@
+/** The client of the HTTP API. The package exports it, and `ostraka --endpoint` uses it. */
+import * as v from 'valibot';
+import { OperatingError } from '../../base/errors.js';
+import { API_PATH } from '../../frontend/console/api/messages.js';
+import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { errorSchema, errorFrom } from '../../process/error-message.js';
+import type { Verb, InputOf, AnswerOf } from '../operations.js';
+import { POOL_HEADER, TASK_HEADER } from './protocol.js';
+
+export interface AdminClientOptions {
+  /** The console's URL, such as https://nas.example.com:9001. */
+  readonly endpoint: string;
+  readonly token: string;
+  /** The pool's name, which the server verifies. In a cluster it chooses the partition. */
+  readonly pool?: string | undefined;
+}
+
+export interface CallOptions {
+  /** Asks for the answer of long work step by step. The later steps must have the same value. */
+  readonly task?: string | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export class AdminClient {
+  readonly #base: URL;
+  readonly #headers: Readonly<Record<string, string>>;
+
+  /** @throws OperatingError EINVAL */
+  constructor({ endpoint, token, pool }: AdminClientOptions) {
+    const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
+    // The messages repeat neither value, because either may hold a secret.
+    if (url === undefined || !/^https?:$/.test(url.protocol) || url.username + url.password + url.search + url.hash !== '')
+      throw new OperatingError('EINVAL', 'the endpoint is not valid', {
+        hint: "Give the console's URL, such as https://nas.example.com:9001.",
+      });
+    if (!/^[!-~]+$/.test(token.trim())) throw new OperatingError('EINVAL', 'the token is empty, or has characters that no token has');
+    if (pool !== undefined && !/^[!-~]+$/.test(pool)) throw new OperatingError('EINVAL', `"${pool}" is not the name of a pool`);
+    this.#base = new URL(url.href.replace(/(\/api\/v1)?\/*$/, API_PATH));
+    this.#headers = { authorization: `Bearer ${token.trim()}`, 'content-type': 'application/json', ...(pool && { [POOL_HEADER]: pool }) };
+  }
+
+  /**
+   * Runs an operation. It resolves with null if the operation has closed the server before it could answer.
+   * @throws OperatingError the server's error, or ENOTCONN if the server cannot be reached
+   */
+  async call<V extends Verb>(verb: V, fields: InputOf<V>, { task, signal }: CallOptions = {}): Promise<AnswerOf<V>> {
+    const headers = { ...this.#headers, ...(task !== undefined && { [TASK_HEADER]: task }) };
+    let status: number, body: string;
+    try {
+      // A redirection could take the token to another server.
+      const response = await fetch(new URL(verb, this.#base), {
+        method: 'POST',
+        headers,
+        body: JSON.stringify(fields),
+        signal,
+        redirect: 'manual',
+      });
+      [status, body] = [response.status, await response.text()];
+    } catch (error) {
+      throw signal?.aborted === true ? error : unreachable(this.#base, error);
+    }
+    const answer = v.safeParse(v.pipe(v.string(), v.parseJson()), status === 202 ? 'null' : body);
+    if (status < 300 && answer.success) return answer.output as AnswerOf<V>;
+    const failure = v.safeParse(v.object({ error: errorSchema }), answer.output);
+    if (failure.success) throw errorFrom(failure.output.error);
+    throw new OperatingError('EPROTO', `${this.#base.origin} answered with the status ${status}, and not as the admin API does`, {
+      hint: "Give the console's address, and not that of the S3 server.",
+    });
+  }
+}
+
+/** fetch reports every failure as a TypeError, which would count as a programmer error. */
+function unreachable({ origin }: URL, error: unknown): OperatingError {
+  const cause = error instanceof Error && error.cause instanceof Error ? error.cause : undefined;
+  return new OperatingError('ENOTCONN', `${origin} has not answered: ${cause?.message || String(fieldsOf(cause).code ?? error)}`, {
+    hint: 'Check that the console is enabled there. NODE_EXTRA_CA_CERTS names a certificate authority of your own.',
+  });
+}

@@ -1,0 +1,90 @@
+/** Builds the OpenAPI 3.1 document of the HTTP API from the table of operations. */
+import { toJsonSchema, type JsonSchema } from '@valibot/to-json-schema';
+import * as v from 'valibot';
+import { API_PATH } from '../../frontend/console/api/messages.js';
+import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { errorSchema } from '../../process/error-message.js';
+import { type Operation, ACCESS } from '../api/operation.js';
+import type { OperationTable } from '../api/table.js';
+import { POOL_HEADER, TASK_HEADER } from './protocol.js';
+
+const SCALARS: readonly unknown[] = ['string', 'integer', 'number', 'boolean'];
+
+/** Without a format, many generators choose 32 bits for a number. */
+const FORMATS: Readonly<Partial<Record<string, string>>> = { integer: 'int64', number: 'double' };
+
+export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
+  const converted = toJsonSchema(schema, { target: 'draft-2020-12', ignoreActions: ['check'] });
+  return JSON.parse(JSON.stringify(converted), (name, value: unknown) => {
+    const format = FORMATS[String(fieldsOf(value).type)];
+    return name === '$schema' ? undefined : format === undefined ? value : { ...fieldsOf(value), format };
+  }) as JsonSchema;
+}
+
+/** Returns the JSON types of an operation's fields if it is called with GET. That needs plain fields, and that nothing changes. */
+export function queryTypes({ changes, request, steps, name }: Operation): ReadonlyMap<string, unknown> | undefined {
+  const { properties = {} } = jsonSchemaOf(v.object(request));
+  const types = new Map(Object.entries(properties).map(([field, schema]) => [field, fieldsOf(schema).type]));
+  return changes === false && steps?.verb !== name && [...types.values()].every((type) => SCALARS.includes(type)) ? types : undefined;
+}
+
+/** Says which tokens may call an operation. */
+export function accessText({ name, access, changes, discloses, extraScope }: Operation): string {
+  return [
+    ACCESS[access].named ? `The token's scope must name \`${name}\`.` : [],
+    extraScope === undefined ? [] : `For a request with a path on the server, the scope must also name \`${extraScope.name}\`.`,
+    changes === true || discloses === true ? 'A read-only token is refused.' : [],
+    typeof changes === 'function' ? 'A read-only token may send only requests that change nothing.' : [],
+  ]
+    .flat()
+    .join(' ');
+}
+
+const camelCase = (name: string): string => name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+const reference = (kind: string, name: string): object => ({ $ref: `#/components/${kind}/${name}` });
+const content = (name: string): object => ({ 'application/json': { schema: reference('schemas', name) } });
+const header = (name: string, description: string): object => ({ name, in: 'header', description, schema: { type: 'string' } });
+
+export function openApiDocument({ all }: OperationTable, version: string): object {
+  const schemas: Record<string, JsonSchema> = { Failure: jsonSchemaOf(v.object({ error: errorSchema })) };
+  const paths = all.map((operation) => {
+    const { name, summary, steps, closesServers } = operation;
+    const title = camelCase(`-${name}`);
+    const request = jsonSchemaOf(v.strictObject(operation.request));
+    const isGet = queryTypes(operation) !== undefined;
+    schemas[`${title}Answer`] = jsonSchemaOf(operation.answer);
+    if (!isGet) schemas[`${title}Request`] = request;
+    const query = Object.entries(isGet ? (request.properties ?? {}) : {});
+    const described = {
+      operationId: camelCase(name),
+      summary,
+      description: accessText(operation) || undefined,
+      parameters: [
+        ...query.map(([field, schema]) => ({ name: field, in: 'query', required: request.required?.includes(field), schema })),
+        ...['Pool', ...(steps === undefined ? [] : ['Task'])].map((each) => reference('parameters', each)),
+      ],
+      requestBody: isGet ? undefined : { required: true, content: content(`${title}Request`) },
+      responses: {
+        200: { description: 'The operation has succeeded.', content: content(`${title}Answer`) },
+        202: closesServers && { description: 'The operation has begun, and has closed this server.' },
+        default: { description: 'The operation has failed or was refused.', content: content('Failure') },
+      },
+    };
+    return [`${API_PATH}${name}`, { [isGet ? 'get' : 'post']: described }] as const;
+  });
+  return {
+    openapi: '3.1.0',
+    info: { title: 'Ostraka admin API', version },
+    servers: [{ url: '/' }],
+    security: [{ token: [] }],
+    paths: Object.fromEntries(paths),
+    components: {
+      securitySchemes: { token: { type: 'http', scheme: 'bearer', description: '"ostraka token create" makes one.' } },
+      parameters: {
+        Pool: header(POOL_HEADER, 'The name of the pool, which is verified. In a cluster it chooses the partition.'),
+        Task: header(TASK_HEADER, 'Asks for the answer step by step. The later steps must have the same value.'),
+      },
+      schemas,
+    },
+  };
+}

@@ -1,0 +1,76 @@
+/** The operations on the lifecycle rules of buckets. */
+import * as v from 'valibot';
+import { about, text, flag, integer, texts } from '../../base/data/schemas.js';
+import { type LifecycleStep, lifecycleStepSchema, lifecycleReportSchema, cursorSchema } from '../../pool/lifecycle/lifecycle-report.js';
+import { type Parsed, type Steps, ofBucket, operation } from '../api/operation.js';
+
+const change = {
+  document: about('The rules, as the JSON text that the AWS CLI takes.', v.optional(text)),
+  merge: about('The rules replace those with their IDs, and the others stay.', v.optional(flag)),
+};
+const dryRun = v.optional(v.strictObject({ ...change, atMs: v.optional(integer(0)) }));
+const passFields = { bucket: text, dryRun: about('Changes nothing, and may try other rules or another time.', dryRun) };
+type Pass = Parsed<typeof passFields>;
+
+const steps: Steps<Pass, LifecycleStep> = {
+  verb: 'lifecycle-step',
+  next: ({ next }, request) => next && { ...request, next },
+  join: (total, step) => ({ ...step, actions: [...total.actions, ...step.actions], examined: total.examined + step.examined }),
+};
+const pass = {
+  access: 'console',
+  changes: (request: Pass) => request.dryRun === undefined,
+  answer: lifecycleStepSchema,
+  route: ofBucket,
+  audit: { fields: ['bucket'] },
+  steps,
+} as const;
+
+export const lifecycleOperations = [
+  operation({
+    name: 'lifecycle-list',
+    summary: 'List the buckets that have lifecycle rules',
+    access: 'console',
+    changes: false,
+    request: { withUploads: about('Also lists those whose uploads can expire.', v.optional(flag)) },
+    answer: texts,
+    route: { merge: (lists) => lists.flat().sort() },
+    run: ({ lifecycle }, { withUploads }) => lifecycle.buckets(withUploads === true),
+  }),
+  operation({
+    name: 'lifecycle-show',
+    summary: 'Show the lifecycle rules of a bucket',
+    access: 'console',
+    changes: false,
+    request: { bucket: text },
+    answer: lifecycleReportSchema,
+    route: ofBucket,
+    run: ({ lifecycle }, { bucket }) => lifecycle.rules(bucket),
+  }),
+  operation({
+    name: 'lifecycle-set',
+    summary: 'Store `document`, or remove the rule `remove`; with neither, remove all rules',
+    access: 'console',
+    changes: true,
+    request: { bucket: text, ...change, remove: v.optional(text) },
+    answer: lifecycleReportSchema,
+    route: ofBucket,
+    // A document that is refused may be another file, given by mistake.
+    audit: { fields: ['bucket', 'remove'], answer: ['rules'] },
+    run: ({ lifecycle }, request) => lifecycle.rules(request.bucket, request),
+  }),
+  operation({
+    name: 'lifecycle-run',
+    summary: 'Apply the lifecycle rules of a bucket now',
+    ...pass,
+    request: passFields,
+    run: ({ lifecycle }, request) => lifecycle.step(request.bucket, request.dryRun),
+  }),
+  operation({
+    name: 'lifecycle-step',
+    summary: 'Take the next step of lifecycle-run',
+    ...pass,
+    request: { ...passFields, next: cursorSchema },
+    run: ({ lifecycle }, request) => lifecycle.step(request.bucket, request.dryRun, request.next),
+  }),
+];

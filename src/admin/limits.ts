@@ -1,0 +1,25 @@
+/** The limits of administration, each with the reason for its size. */
+
+/** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
+export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
+
+/** The most connections that a daemon serves at once: enough for interactive commands and a few monitors. */
+export const CONTROL_CONNECTIONS_MAX = 32;
+
+/** The most items in one page of a list. The path of a bucket, or a role with its lists, may take several KiB. */
+export const PAGE_ITEMS = 100;
+
+/** The most files in one request or answer of `ostraka lost`. Their longest paths fit in a line. */
+export const LOST_FILES_MAX = 100;
+
+/** The largest uid or gid. The next value means "unchanged" to chown(2). */
+export const OWNER_ID_MAX = 2 ** 32 - 2;
+
+/** The last second of the year 9999. */
+export const SECONDS_MAX = 253_402_300_799;
+
+/** All tokens are in one row of the index, which every request of the HTTP API reads. This is room for about 200. */
+export const TOKENS_BYTES_MAX = 48 * 1024;
+
+/** The most items that the HTTP API gathers from the steps of one request. They take a few MiB. */
+export const GATHERED_ITEMS_MAX = 10_000;

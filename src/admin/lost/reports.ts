@@ -1,0 +1,24 @@
+/** The files that have lost data, and the outcome of putting one back. */
+import * as v from 'valibot';
+import { integer, about, text, count, type Infer, flag } from '../../base/data/schemas.js';
+
+export const fileIdSchema = v.strictObject({
+  ino: integer(1),
+  snapshot: about('The id of the snapshot that holds it.', v.optional(integer(1))),
+});
+
+const listedLossSchema = v.object({
+  ...fileIdSchema.entries,
+  path: about('From the root of the pool, with one character for each byte. Null if the file has no name.', v.nullable(text)),
+  bytes: about('The length of its extents in lost blobs, of which parts may still be readable.', count),
+});
+export type ListedLoss = Infer<typeof listedLossSchema>;
+
+export const lostListSchema = v.object({ files: v.array(listedLossSchema), more: about('The list is cut off.', flag) });
+export type LostList = Infer<typeof lostListSchema>;
+
+export const putBackSchema = v.object({
+  bytes: about('The bytes that were lost and are back.', count),
+  verified_by: about('What proves that these are the original bytes.', v.array(v.picklist(['etag', 'checksum', 'shard-digests']))),
+});
+export type PutBack = Infer<typeof putBackSchema>;

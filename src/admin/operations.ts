@@ -1,0 +1,77 @@
+/** The table of all operations, and the types of their requests and answers. README.md says how to add one. */
+import type * as v from 'valibot';
+import type { Infer, Frozen } from '../base/data/schemas.js';
+import { accessOperations } from './access/operations.js';
+import { groupOperations } from './accounts/groups.js';
+import { keyOperations } from './accounts/keys.js';
+import { policyOperations } from './accounts/policies.js';
+import { roleOperations } from './accounts/roles.js';
+import { userOperations } from './accounts/users.js';
+import type { Operation, Parsed } from './api/operation.js';
+import { OperationTable } from './api/table.js';
+import { bucketOperations } from './buckets/operations.js';
+import { classOperations } from './classes/operations.js';
+import { diskOperations } from './disks/operations.js';
+import { encryptionOperations } from './encryption/operations.js';
+import { whereOperation } from './files/where.js';
+import { jobOperations } from './jobs/operations.js';
+import { lifecycleOperations } from './lifecycle/operations.js';
+import { lockOperations } from './locks/operations.js';
+import { lostOperations } from './lost/operations.js';
+import { monitoringOperations } from './monitoring/operations.js';
+import { quotaOperations } from './quotas/operations.js';
+import { serviceOperations } from './service/operations.js';
+import { snapshotOperations } from './snapshots/operations.js';
+import { tokenOperations } from './tokens/operations.js';
+import { uploadOperations } from './uploads/operations.js';
+import { versionOperations } from './versions/operations.js';
+
+const ALL = [
+  ...serviceOperations,
+  ...monitoringOperations,
+  ...diskOperations,
+  ...jobOperations,
+  ...lostOperations,
+  ...classOperations,
+  ...quotaOperations,
+  ...lockOperations,
+  whereOperation,
+  ...snapshotOperations,
+  ...userOperations,
+  ...groupOperations,
+  ...roleOperations,
+  ...policyOperations,
+  ...keyOperations,
+  ...accessOperations,
+  ...bucketOperations,
+  ...versionOperations,
+  ...lifecycleOperations,
+  ...uploadOperations,
+  ...encryptionOperations,
+  ...tokenOperations,
+];
+
+export const operations = new OperationTable<Operation>(ALL);
+
+type ByVerb = { [Each in (typeof ALL)[number] as Each['name']]: Each };
+export type Verb = keyof ByVerb;
+
+/** A request with every field that has a default, because a daemon of an earlier version needs those. */
+export type ControlRequest<V extends Verb = Verb> = { [Each in V]: { readonly verb: Each } & Frozen<Parsed<ByVerb[Each]['request']>> }[V];
+
+/** The fields of a request over HTTP, where those with a default may be left out. */
+export type InputOf<V extends Verb> = Frozen<Input<ByVerb[V]['request']>>;
+type Input<Request extends v.ObjectEntries> = v.InferInput<v.StrictObjectSchema<Request, undefined>>;
+
+export type AnswerOf<V extends Verb> = Infer<ByVerb[V]['answer']>;
+
+/** Sends a request, and resolves with its answer. @throws OperatingError */
+export type Requester = <R extends ControlRequest>(request: R) => Promise<AnswerOf<R['verb']>>;
+
+/** A connection to a daemon, over its control socket or over HTTP. */
+export interface Client {
+  /** The path that the user typed, for the audit log. */
+  path?: string | undefined;
+  readonly request: Requester;
+  close(): void;
+}

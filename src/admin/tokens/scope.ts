@@ -1,0 +1,41 @@
+/** Decides which requests a token may send. */
+import { OperatingError } from '../../base/errors.js';
+import { ACCESS, type Operation, isChange, type Asked } from '../api/operation.js';
+import { nameOf } from '../api/page.js';
+import type { OperationTable } from '../api/table.js';
+import type { Token } from './token-store.js';
+
+const matches = (pattern: string, name: string): boolean =>
+  pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : pattern === name;
+
+/** Returns the names that a scope may have, each with whether a pattern can stand for it. */
+export function scopeNames({ all }: OperationTable): ReadonlyMap<string, boolean> {
+  const extra = all.flatMap(({ extraScope }) => (extraScope === undefined ? [] : [[extraScope.name, false] as const]));
+  return new Map([...all.map(({ name, access }) => [name, !ACCESS[access].named] as const), ...extra]);
+}
+
+/** A typing error would otherwise show only when the token is refused. @throws OperatingError EINVAL */
+export function checkScope(scope: readonly string[], names: ReturnType<typeof scopeNames>): void {
+  for (const pattern of scope)
+    if (!names.has(pattern) && ![...names].some(([name, byPattern]) => byPattern && matches(pattern, name)))
+      throw new OperatingError('EINVAL', `"${pattern}" matches no operation that a scope can have`, {
+        hint: 'Give names such as status, user-create or bucket-*. /api/v1/openapi.json lists them.',
+      });
+}
+
+/** Returns why the token may not call the operation at all, or undefined if it may. */
+export function scopeRefusal({ scope }: Token, operation: Operation, { all }: OperationTable): string | undefined {
+  const { name, access } = operation;
+  if (ACCESS[access].named) return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
+  // Whoever may begin long work may take its later steps.
+  const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(nameOf)];
+  return scope.some((pattern) => names.some((each) => matches(pattern, each))) ? undefined : `the token's scope lacks "${name}"`;
+}
+
+/** Returns why a token that may call the operation may not send this request, or undefined if it may. */
+export function requestRefusal(token: Token, call: Asked): string | undefined {
+  const { extraScope, discloses } = call.operation;
+  if (extraScope?.when(call.request) === true && !token.scope.includes(extraScope.name))
+    return `this request needs a token whose scope names "${extraScope.name}"`;
+  return token.read_only && (discloses === true || isChange(call)) ? 'the token is read-only' : undefined;
+}

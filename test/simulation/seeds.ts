@@ -1,0 +1,27 @@
+/** Simulates a range of seeds. Their histories must keep all invariants, and together cover the main kinds of event. */
+import type { Test } from 'tap';
+import { run } from './driver.js';
+import { describeStep, historyOf } from './history.js';
+
+export async function testSeeds(t: Pick<Test, 'test'>, first: number, last: number): Promise<void> {
+  await t.test(`the seeds ${first} to ${last} hold all invariants`, async (test) => {
+    let crashes = 0;
+    let faults = 0;
+    const seen = new Set<string>();
+    for (let seed = first; seed <= last; seed++) {
+      const history = historyOf(seed);
+      const { error, counts, tally } = await run(history);
+      for (const what of tally.keys()) seen.add(what);
+      crashes += counts.crashes;
+      faults += counts.faults;
+      if (error !== undefined) test.fail(`seed ${seed}: ${error.message}`, { steps: history.steps.map(describeStep) });
+    }
+    test.ok(crashes > 50 && faults > 50, `${crashes} crashes, ${faults} faults`);
+    const blobs = ['clear', 'encrypted', 'encrypted and compressed', 'encrypted and compressed in another class'].map(
+      (kind) => `blobs: ${kind}`,
+    );
+    test.ok(seen.has('extents read after a return to an index backup'));
+    for (const what of [...blobs, 'pools: encoded with classes and snapshots', 'crashes during a conversion'])
+      test.ok(seen.has(what), what);
+  });
+}
