@@ -34,6 +34,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['lock', async () => (await import('./pools/lock.js')).addLock],
   ['s3', async () => (await import('./s3/s3.js')).addS3],
   ['console', async () => (await import('./console/console.js')).addConsole],
+  ['token', async () => (await import('./s3/token.js')).addToken],
   ['cluster', async () => (await import('./cluster/cluster.js')).addCluster],
   ['user', async () => (await import('./s3/user.js')).addUser],
   ['group', async () => (await import('./s3/group.js')).addGroup],

@@ -128,7 +128,7 @@ function describe(line: FoundLine): string[] {
     Number.isNaN(timeMs) ? line.time : formatMoment(timeMs),
     word(line.request_id).padEnd(16),
     word(line.result).padEnd(9),
-    word(line.kind === 'admin' ? 'local' : line.address),
+    word(line.address ?? (line.kind === 'admin' ? 'local' : undefined)),
     word(line.user ?? line.uid),
     word(line.operation ?? line.method),
     ...(typeof bucket === 'string' ? [word(typeof key === 'string' ? `${bucket}/${key}` : bucket)] : []),

@@ -73,7 +73,7 @@ export function addKey(program: Command, context: Context): void {
 }
 
 /** Returns seconds since 1970. */
-function parseExpiry(text: string | undefined): number | undefined {
+export function parseExpiry(text: string | undefined): number | undefined {
   return text === undefined || /^\s*(never|none)\s*$/i.test(text)
     ? undefined
     : Math.ceil(parseEnd(text, systemClock.now().seconds * 1000) / 1000);
