@@ -30,7 +30,7 @@ const keepBugs = {
 };
 
 export default tseslint.config(
-  { ignores: ['dist/', 'node_modules/', 'build/', 'native/*/build/', '.build-*/', '.tap/', 'eslint.config.js'] },
+  { ignores: ['dist/', 'node_modules/', 'build/', 'native/*/build/', '.build-*/', '.tap/', 'types/', 'eslint.config.js'] },
   js.configs.recommended,
   ...tseslint.configs.recommendedTypeChecked,
   { languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } } },

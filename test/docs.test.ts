@@ -53,8 +53,7 @@ t.test('the hand-written manual is short, and its lines fit in an editor', async
 });
 
 t.test('the generated pages match the code', async (t) => {
-  for (const { path, text } of generated)
-    t.ok(pages.find((page) => page.path === path)?.text === text, `${path} is current; if not, run "npm run docs"`);
+  for (const { path, text } of generated) t.ok((await readSource(path)).text === text, `${path} is current; if not, run "npm run docs"`);
 });
 
 t.test('each service has a page, and the index lists each page of docs/', async (t) => {

@@ -12,6 +12,9 @@ export const PAGE_ITEMS = 100;
 /** The most files in one request or answer of `ostraka lost`. Their longest paths fit in a line. */
 export const LOST_FILES_MAX = 100;
 
+/** A restore creates the directories that lead to its target. No path that the kernel accepts has more names. */
+export const RESTORE_DEPTH_MAX = 2048;
+
 /** The largest uid or gid. The next value means "unchanged" to chown(2). */
 export const OWNER_ID_MAX = 2 ** 32 - 2;
 

@@ -4,6 +4,7 @@ import { buildProgram } from '../cli/program.js';
 import { Output } from '../cli/shared/output.js';
 import { ownFolders } from '../config/folders.js';
 import { defaultSettings, settingKeys } from '../config/settings.js';
+import { apiPage, clientDeclarations } from './api-reference.js';
 import { childrenOf, descendantsOf, nameOf, parametersOf, textAfterHelp, usageOf } from './man-pages.js';
 
 /** Matches the descriptions of the options that the page mentions only once. */
@@ -54,14 +55,15 @@ function settings(): string[] {
 }
 
 /** Each generator returns the paragraphs of its page. */
-const generators: Readonly<Record<string, () => string[] | Promise<string[]>>> = { commands, settings };
+const generators: Readonly<Record<string, () => string[] | Promise<string[]>>> = { commands, settings, api: apiPage };
 
-/** Returns the pages, with their paths from the project's root. */
-export function referencePages(): Promise<{ path: string; text: string }[]> {
-  return Promise.all(
+/** Returns the pages and the client's types, with their paths from the project's root. */
+export async function referencePages(): Promise<{ path: string; text: string }[]> {
+  const pages = await Promise.all(
     Object.entries(generators).map(async ([name, generate]) => {
       const paragraphs = ['<!-- "npm run docs" generates this page from the code. Do not edit it. -->', ...(await generate())];
       return { path: `docs/reference/generated/${name}.md`, text: `${paragraphs.filter((each) => each !== '').join('\n\n')}\n` };
     }),
   );
+  return [...pages, { path: 'types/client.d.ts', text: clientDeclarations() }];
 }

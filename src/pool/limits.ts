@@ -4,6 +4,9 @@ import { MiB } from '../base/limits.js';
 /** The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory. */
 export const JOURNAL_BYTES = 4 * MiB;
 
+/** The length in JSON of a run's options, which are stored in its row. It has room for the longest path. */
+export const JOB_OPTIONS_LENGTH_MAX = 8192;
+
 /** The most job kinds whose rows are loaded from the index. About half as many exist. */
 export const JOB_KINDS_MAX = 16;
 

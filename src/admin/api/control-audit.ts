@@ -2,6 +2,7 @@
  * Records requests in the audit log, as their operations declare. A request is answered only after its line is durable. An action of many
  * steps gets two lines: one after its first step, and one when it has ended or its connection has closed.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError } from '../../base/errors.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { isValidStoreAddress } from '../../disk/s3/address.js';
@@ -16,6 +17,8 @@ interface Running {
   readonly answer: readonly string[];
   /** An error's message may quote the request, so it is recorded only if every text of the request is. */
   readonly showsMessage: boolean;
+  /** The request that continues the action. Any other gets a line of its own, or it could hide behind this one. */
+  next?: unknown;
 }
 
 export class ControlAudit {
@@ -27,7 +30,7 @@ export class ControlAudit {
   /** Runs `handle`, records the outcome, and passes it on. */
   async run(call: Call, handle: () => unknown): Promise<unknown> {
     const { operation, request, connection } = call;
-    const continued = operation.steps?.verb === operation.name ? this.#take(connection) : undefined;
+    const continued = isSame(this.#unfinished.get(connection)?.next, request) ? this.#take(connection) : undefined;
     const running = continued ?? this.#begin(call);
     if (running === undefined) return handle();
     const { action, showsMessage } = running;
@@ -45,7 +48,9 @@ export class ControlAudit {
       const total = continued && typeof value === 'number' && typeof before === 'number' ? value + before : value;
       action.details[detailName(action.operation, name)] = total ?? before;
     }
-    if (operation.steps?.next(answer, request) === undefined) await this.log.record(action, 'ok');
+    const next = operation.steps?.next(answer, request);
+    running.next = next && { ...next, verb: operation.steps?.verb };
+    if (next === undefined) await this.log.record(action, 'ok');
     else await this.#awaitStep(connection, running, continued === undefined);
     return answer;
   }
@@ -81,6 +86,11 @@ export class ControlAudit {
     this.#unfinished.set(connection, running);
     if (connection.aborted) abort();
   }
+}
+
+/** A field that is undefined does not survive JSON. */
+function isSame(expected: unknown, request: object): boolean {
+  return expected !== undefined && isDeepStrictEqual(JSON.parse(JSON.stringify(expected)), JSON.parse(JSON.stringify(request)));
 }
 
 /** A disk is named by its number, id or path. Numbers are never strings in JSON output. */

@@ -61,7 +61,7 @@ interface Declaration<On, Request, Answer> {
   readonly extraScope?: { readonly name: string; readonly when: (request: Request) => boolean };
   /** Whether a request changes the pool or its tree. If not, a read-only token may send it, and a command opens the pool read-only. */
   readonly changes: boolean | ((request: Request) => boolean);
-  /** The answer gives access to the contents of files, so a read-only token is refused. */
+  /** The answer gives access to the contents of files or to wrapped keys, so a read-only token is refused. */
   readonly discloses?: true;
   readonly audit?: AuditRule<Request, Answer>;
   readonly route?: Route<Request, Answer>;

@@ -23,6 +23,7 @@ export const encryptionOperations = [
     summary: 'Show the key slots in force',
     access: 'named',
     changes: false,
+    discloses: true,
     request: {},
     answer: keySlotListSchema,
     run: ({ pool }) => slotsOf(pool).list,

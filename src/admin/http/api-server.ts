@@ -36,6 +36,9 @@ export interface ApiOptions {
 /** The name under which the audit log records a refused request. */
 const REFUSED = 'AdminApi';
 
+/** The name of no S3 user has a colon. */
+const userOf = ({ name }: Token): string => `token:${name}`;
+
 export class ApiServer {
   readonly #options: ApiOptions;
   readonly #connections: ControlConnections;
@@ -62,17 +65,19 @@ export class ApiServer {
       return bytesResponse(200, 'application/json', this.#document);
     }
     const operation = table.get(name);
+    const secret = bearerToken(request);
+    const digest = secret && digestOf(secret);
+    const token = digest === undefined ? undefined : (await readTokens(index)).find(({ sha256 }) => sha256 === digest);
     const deny = (status: number, message: string, hint?: string): Promise<S3Response> => {
-      request.record({ operation: operation === undefined ? REFUSED : `${REFUSED} ${name}`, identity: undefined, failed: true });
+      const denied = { user: token && userOf(token), reason: message };
+      request.record({ operation: operation === undefined ? REFUSED : `${REFUSED} ${name}`, identity: undefined, failed: true, denied });
       return refuse(request, status, message, hint);
     };
-    const secret = bearerToken(request);
-    const token = secret === undefined ? undefined : (await readTokens(index)).find(({ sha256 }) => sha256 === digestOf(secret));
     if (token === undefined) return deny(401, 'the request needs a valid bearer token', 'Create one with "ostraka token create".');
     if ((token.expires_at ?? Infinity) <= clock.now().seconds) return deny(401, `the token "${token.name}" has expired`);
     const outOfScope = operation && scopeRefusal(token, operation, table);
     if (outOfScope !== undefined) return deny(403, outOfScope);
-    await request.admit(`token:${token.name}`);
+    await request.admit(userOf(token));
     if (operation === undefined)
       throw new OperatingError('ENOENT', 'there is no such operation', { hint: `${API_PATH}openapi.json lists them.` });
     const types = isRead(request) ? queryTypes(operation) : undefined;
@@ -86,7 +91,7 @@ export class ApiServer {
 
   async #run({ headers, client }: SiteRequest, token: Token, first: Asked): Promise<S3Response> {
     const { steps, closesServers, json } = first.operation;
-    const caller = { uid: ownUid(), user: `token:${token.name}`, address: client.address };
+    const caller = { uid: ownUid(), user: userOf(token), address: client.address };
     const task = steps && headers.has(TASK_HEADER) ? `${token.sha256} ${headers.get(TASK_HEADER)}` : undefined;
     let [begun, continues] = [false, false];
     try {

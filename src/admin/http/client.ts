@@ -63,6 +63,9 @@ export class AdminClient {
     if (status < 300 && answer.success) return answer.output as AnswerOf<V>;
     const failure = v.safeParse(v.object({ error: errorSchema }), answer.output);
     if (failure.success) throw errorFrom(failure.output.error);
+    // A cluster's node that finds no leader answers with an S3 error, and a proxy with a page of its own.
+    const reason = /<Message>([^<]*)/.exec(body)?.[1] ?? `it answered with the status ${status}`;
+    if (status >= 502) throw new OperatingError('ENOTCONN', `${this.#base.origin} is unavailable: ${reason}`);
     throw new OperatingError('EPROTO', `${this.#base.origin} answered with the status ${status}, and not as the admin API does`, {
       hint: "Give the console's address, and not that of the S3 server.",
     });

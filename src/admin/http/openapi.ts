@@ -16,7 +16,10 @@ const FORMATS: Readonly<Partial<Record<string, string>>> = { integer: 'int64', n
 export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
   const converted = toJsonSchema(schema, { target: 'draft-2020-12', ignoreActions: ['check'] });
   return JSON.parse(JSON.stringify(converted), (name, value: unknown) => {
-    const format = FORMATS[String(fieldsOf(value).type)];
+    const { type, prefixItems, ...rest } = fieldsOf(value);
+    // Few generators know tuples. The items of each of ours have one type.
+    if (Array.isArray(prefixItems)) return { type, ...rest, items: prefixItems.at(-1) as unknown, maxItems: prefixItems.length };
+    const format = FORMATS[String(type)];
     return name === '$schema' ? undefined : format === undefined ? value : { ...fieldsOf(value), format };
   }) as JsonSchema;
 }

@@ -33,7 +33,10 @@ export const jobOperations = [
     request: {
       kind: about('One of scrub, heal, drain, rebalance, convert, check, snapshot (an index backup) and export.', text),
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
-      options: v.optional(v.record(text, v.unknown())),
+      options: about(
+        '`rate` in bytes per second; for a check `depth` and `repair`; for an export `path`.',
+        v.optional(v.record(text, v.unknown())),
+      ),
     },
     answer: v.object({ job: jobSchema, history: about('The finished runs, newest first.', v.array(runSchema)) }),
     audit: { fields: ['kind', 'action', 'options'], as: ({ action }) => `job-${action}` },

@@ -58,7 +58,7 @@ const lockSchema = v.strictObject({
   legalHold: v.optional(flag),
   bypassGovernance: v.optional(flag),
 });
-const cursor = v.array(v.tuple([integer(1), integer(0)]));
+const cursor = v.array(v.tuple([integer(1), integer(0, Number.MAX_SAFE_INTEGER - 1)]));
 const stepSchema = v.object({
   changed: count,
   unchanged: about('The inodes that already had this lock, or a stricter one.', count),
@@ -103,7 +103,7 @@ export const lockOperations = [
     summary: 'Take the next step of lock-set',
     ...changing,
     request: { cursor, lock: lockSchema },
-    audit: { fields: ['lock'], answer: COUNTS },
+    audit: { fields: ['cursor', 'lock'], answer: COUNTS },
     run: ({ pool }, request) => pool.namespace.locker.continueTree(request.cursor, request.lock),
   }),
   operation({

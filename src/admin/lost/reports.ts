@@ -1,10 +1,11 @@
 /** The files that have lost data, and the outcome of putting one back. */
 import * as v from 'valibot';
 import { integer, about, text, count, type Infer, flag } from '../../base/data/schemas.js';
+import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 
 export const fileIdSchema = v.strictObject({
   ino: integer(1),
-  snapshot: about('The id of the snapshot that holds it.', v.optional(integer(1))),
+  snapshot: about('The id of the snapshot that holds it.', v.optional(integer(1, SAVED_GENERATION - 1))),
 });
 
 const listedLossSchema = v.object({

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { text, count, about, flag, type Infer, texts } from '../../base/data/schemas.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
+import { RESTORE_DEPTH_MAX } from '../limits.js';
 
 export const snapshotReportSchema = v.object({
   name: text,
@@ -33,7 +34,7 @@ export type DifferenceReport = Infer<typeof differenceReportSchema>;
 export const restoreFields = {
   name: text,
   path: about('The names from the root of the pool to what is restored.', texts),
-  to: about('The names of the path that it gets.', texts),
+  to: about('The names of the path that it gets.', v.pipe(texts, v.maxLength(RESTORE_DEPTH_MAX))),
   escaped: about('Any byte of a name may be written as %XX, which a name that is not UTF-8 needs.', v.optional(flag)),
   oldPermissions: about('Restores permissions even if they grant more than the present ones.', v.optional(flag)),
   omissions: about('The items also name what was left out on purpose.', v.optional(flag)),

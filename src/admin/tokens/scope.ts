@@ -5,6 +5,8 @@ import { nameOf } from '../api/page.js';
 import type { OperationTable } from '../api/table.js';
 import type { Token } from './token-store.js';
 
+const READ_ONLY = 'the token is read-only';
+
 const matches = (pattern: string, name: string): boolean =>
   pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : pattern === name;
 
@@ -24,8 +26,9 @@ export function checkScope(scope: readonly string[], names: ReturnType<typeof sc
 }
 
 /** Returns why the token may not call the operation at all, or undefined if it may. */
-export function scopeRefusal({ scope }: Token, operation: Operation, { all }: OperationTable): string | undefined {
-  const { name, access } = operation;
+export function scopeRefusal({ scope, read_only }: Token, operation: Operation, { all }: OperationTable): string | undefined {
+  const { name, access, changes, discloses } = operation;
+  if (read_only && (changes === true || discloses === true)) return READ_ONLY;
   if (ACCESS[access].named) return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
   // Whoever may begin long work may take its later steps.
   const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(nameOf)];
@@ -34,8 +37,8 @@ export function scopeRefusal({ scope }: Token, operation: Operation, { all }: Op
 
 /** Returns why a token that may call the operation may not send this request, or undefined if it may. */
 export function requestRefusal(token: Token, call: Asked): string | undefined {
-  const { extraScope, discloses } = call.operation;
+  const { extraScope } = call.operation;
   if (extraScope?.when(call.request) === true && !token.scope.includes(extraScope.name))
     return `this request needs a token whose scope names "${extraScope.name}"`;
-  return token.read_only && (discloses === true || isChange(call)) ? 'the token is read-only' : undefined;
+  return token.read_only && isChange(call) ? READ_ONLY : undefined;
 }

@@ -1,13 +1,10 @@
-/**
- * Stores the tokens of the HTTP API, as a JSON array in one row among the operator's settings. A recovery of the index keeps that row as it
- * is, and so does not bring a deleted token back. Only the SHA-256 of a token is stored.
- */
+/** Stores the tokens of the HTTP API, as a JSON array in one row of the index. Only the SHA-256 of a token is stored. */
 import * as v from 'valibot';
 import { DecodeError } from '../../base/data/bytes.js';
 import { text, about, texts, flag, count, type Infer } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { decodeSetting, encodeSetting, settingKey } from '../../index/schema/pool-rows.js';
+import { decodeSetting, encodeSetting, tokensKey } from '../../index/schema/pool-rows.js';
 import { TOKENS_BYTES_MAX } from '../limits.js';
 
 export const tokenReportSchema = v.object({
@@ -21,17 +18,20 @@ const storedSchema = v.array(v.looseObject({ ...tokenReportSchema.entries, sha25
 
 export type Token = Infer<typeof storedSchema>[number];
 
-const tokensKey = (): Buffer => settingKey('admin-tokens');
+/** Anyone can have the row read, so it is parsed only when it has changed. */
+let last: { readonly json: string; readonly tokens: readonly Token[] } | undefined;
 
 /** @throws DecodeError */
 export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonly Token[]> {
   const value = await view.get(tokensKey());
-  const parsed = v.safeParse(v.pipe(text, v.parseJson(), storedSchema), value === undefined ? '[]' : decodeSetting(value));
+  const json = value === undefined ? '[]' : decodeSetting(value);
+  if (json === last?.json) return last.tokens;
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), storedSchema), json);
   if (!parsed.success) throw new DecodeError('the tokens in the index cannot be read');
-  return parsed.output;
+  return (last = { json, tokens: parsed.output }).tokens;
 }
 
-/** Resolves when the change is durable. The row stays even if it is empty, because a recovery would fill its absence from the backup. */
+/** Resolves when the change is durable. */
 export async function changeTokens(index: IndexStore, change: (tokens: readonly Token[]) => readonly Token[]): Promise<void> {
   await index.transact(async (tx) => {
     const value = encodeSetting(JSON.stringify(change(await readTokens(tx))));

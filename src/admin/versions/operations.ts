@@ -160,7 +160,7 @@ export const versionOperations = [
     discloses: true,
     request: { ...versionFields, from: v.optional(integer(0), 0) },
     answer: versionPieceSchema,
-    audit: { fields: ['bucket', 'key', 'id'], when: ({ from }) => from === 0 },
+    audit: { fields: ['bucket', 'key', 'id'], when: ({ from }) => from < PIECE_BYTES },
     run: ({ store }, request) => read(store, bucketNamed(store, request.bucket), request),
   }),
   operation({

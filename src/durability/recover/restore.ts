@@ -18,6 +18,7 @@ import {
   SETTING_ROWS_MAX,
   settingRange,
   settingsRevisionOf,
+  tokensKey,
 } from '../../index/schema/pool-rows.js';
 import { parseFreeKey, TABLES } from '../../index/schema/tables.js';
 import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
@@ -113,6 +114,8 @@ async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<vo
 export async function finishRestore(index: IndexStore, epoch: number): Promise<void> {
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
+    // An older index may hold a token that was revoked later.
+    tx.delete(tokensKey());
     await markRestored(tx, epoch);
   });
   await index.durable(position);

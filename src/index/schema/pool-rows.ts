@@ -71,6 +71,9 @@ export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<Option
   return used;
 }
 
+/** This row holds the tokens of the admin API. */
+export const tokensKey = (): Buffer => settingKey('admin-tokens');
+
 /** This marker exists while an export is being imported. A pool that has it is not served. */
 export const restoringKey = (): Buffer => settingKey('.restoring');
 

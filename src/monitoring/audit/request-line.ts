@@ -31,7 +31,7 @@ export function requestLine(request: EndedRequest, time: string, keyExists: (id:
     kind: identity === undefined || refused ? 'untrusted' : 'authenticated',
     request_id: request.id,
     address: bounded(request.address, NAME_LENGTH_MAX),
-    user: identity?.user.name,
+    user: identity?.user.name ?? notes.tokenUser,
     access_key: identity?.keyId,
     claimed_key: claimedKeyId !== undefined && keyExists(claimedKeyId) ? claimedKeyId : undefined,
     session_key: session?.keyId ?? requested?.keyId,

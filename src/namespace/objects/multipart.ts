@@ -174,7 +174,11 @@ export class Multipart implements api.MultipartUploads {
     const options = inBytes(given);
     const { afterId } = given;
     async function* uploads(from: string, end: string): AsyncGenerator<{ key: string; row: UploadRow }, void, undefined> {
-      const start = uploadKey(bucket.directory, from, from === options.after && afterId !== undefined ? afterId + 1 : 0);
+      const start = uploadKey(
+        bucket.directory,
+        from,
+        from === options.after && afterId !== undefined ? Math.min(afterId + 1, Number.MAX_SAFE_INTEGER) : 0,
+      );
       for await (const rows of pages(metadataStore.index, { ...uploadRange(bucket.directory, UPLOAD_ROWS), start }, clock))
         for (const row of rows.map(decodeUpload)) {
           if (row.key >= end) return;

@@ -18,7 +18,7 @@ import type { Log } from '../../base/log.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
 import { Progress, type Job, type JobRun } from '../../durability/jobs/progress.js';
 import { type IndexStore, readOnlyError } from '../../index/api/index-store.js';
-import { JOB_SAVE_INTERVAL_MS } from '../limits.js';
+import { JOB_OPTIONS_LENGTH_MAX, JOB_SAVE_INTERVAL_MS } from '../limits.js';
 import { JobStore } from './job-store.js';
 import { JobQueue } from './job-queue.js';
 
@@ -120,6 +120,8 @@ export class JobRunner {
       run = this.#runs.get(name);
     }
     if (this.#stopping) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
+    if (JSON.stringify({ ...run?.options, ...options }).length > JOB_OPTIONS_LENGTH_MAX)
+      throw new OperatingError('E2BIG', 'the options of the job are too long');
     if (run === undefined) {
       run = this.#newRun(kind, options, this.#options.clock.now().seconds);
       this.#go(run);

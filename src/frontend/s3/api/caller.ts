@@ -42,6 +42,8 @@ export interface Client {
 export interface RequestNotes {
   /** It is set only after the signature was verified. */
   identity?: Identity | undefined;
+  /** Names the token of a request that the admin API has refused. */
+  tokenUser?: string | undefined;
   /** Such as "GetObject". */
   operation?: string;
   /** The role and the session name that a request to STS asked for, and the temporary access key that it got. */

@@ -24,7 +24,13 @@ export interface SiteRequest {
   /** Counts a refusal, and delays it if the client's address has had too many. */
   refuse(): Promise<void>;
   /** Has the audit log record the request, which it otherwise does only after `runS3`. */
-  record(what: { readonly operation: string; readonly identity: Identity | undefined; readonly failed: boolean }): void;
+  record(what: {
+    readonly operation: string;
+    readonly identity: Identity | undefined;
+    readonly failed: boolean;
+    /** For a refusal by the admin API. `refuse` then counts it against the client's address, even after `admit`. */
+    readonly denied?: { readonly user: string | undefined; readonly reason: string };
+  }): void;
   /** Runs the request as the S3 operation that `target`, a path and query, names. The audit log records it. @throws S3Error */
   runS3(identity: Identity, target: string): Promise<S3Response>;
 }

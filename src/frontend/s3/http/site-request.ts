@@ -46,8 +46,9 @@ export function siteRequest(parts: Parts): SiteRequest {
     bodyBytes: incoming.length,
     next: () => incoming.next(),
     interrupt: () => incoming.interrupt(),
-    record: ({ operation, identity, failed }) => {
-      Object.assign(record.notes, { operation, identity });
+    record: ({ operation, identity, failed, denied }) => {
+      Object.assign(record.notes, { operation, identity, tokenUser: denied?.user, refusal: denied?.reason });
+      if (denied !== undefined) parts.ticket.distrust();
       if (failed) record.error = 'AccessDenied';
     },
     runS3: (identity, target) =>

@@ -44,6 +44,12 @@ export class Ticket {
     this.connection.verify((this.#key = keyId));
   }
 
+  /** Makes the request count as one without a signature from now on. */
+  distrust(): void {
+    this.#leave();
+    this.#key = ANONYMOUS;
+  }
+
   /** Returns true if an error counts toward the budget for failures. */
   isFailure(error: S3Error): boolean {
     return this.#key === ANONYMOUS && !(this.#admitted && ORDINARY.has(error.s3Code));

@@ -1,0 +1,57 @@
+/** Checks the answers of a real pool against the table's schemas, and against what the command prints. */
+import t, { type Test } from 'tap';
+import * as v from 'valibot';
+import { must } from '../../../src/base/assert.js';
+import { operations } from '../../../src/admin/operations.js';
+import { lacking } from '../../support/place.js';
+import { ApiRig, EVERYTHING } from './rig.js';
+import { changeDisks, tour, type Call } from './tour.js';
+
+const skip = await lacking();
+const rig = await ApiRig.create(t, { mounted: skip === false });
+const token = await rig.token('all', { scope: EVERYTHING });
+const called = new Set<string>();
+
+/** Returns a client whose answers must be as declared. Parsing drops a field that is not. */
+function checking(t: Test): Call {
+  return async (verb, fields) => {
+    const answer = await rig.client(token).call(verb, fields);
+    const { output, issues = [] } = v.safeParse(must(operations.get(verb), 'it is in the table').answer, answer);
+    const faults = issues.map((issue) => `${v.getDotPath(issue) ?? ''}: ${issue.message}`);
+    t.strictSame(faults.length > 0 ? faults : answer, faults.length > 0 ? [] : output, verb);
+    called.add(verb);
+    return answer;
+  };
+}
+
+t.test('the answers are as the table declares them', async (t) => {
+  await tour(checking(t));
+});
+
+t.test('GET status answers what status --json prints', async (t) => {
+  const MOVING = /^(\w+_bytes|free_inodes|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
+  const steady = (status: unknown): unknown =>
+    JSON.parse(JSON.stringify(status, (name, value: unknown) => (MOVING.test(name) ? typeof value : value)));
+  const printed = await rig.pool.json(['status', rig.pool.name]);
+  const { body } = await rig.send('status', token);
+  t.strictSame(steady(body), steady(printed));
+  t.match(JSON.stringify(body), /"kind":"scrub".*"bad_records":0.*"badRecords":0/, "it has a job's result under both names");
+});
+
+t.test('the answers about disks are as the table declares them', async (t) => {
+  await changeDisks(checking(t), rig.pool);
+});
+
+t.test('few operations were left out', async (t) => {
+  const needMore = [
+    'cluster-report',
+    'alert-test',
+    'lost-put-back',
+    'lost-give-up',
+    'share-locate',
+    'encryption-slots',
+    'encryption-change',
+  ];
+  const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more'];
+  t.same(new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))), new Set([...needMore, ...testedElsewhere]));
+});

@@ -1,0 +1,151 @@
+/** Calls the operations of the table with valid requests, on a pool that has something of every kind. */
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { S3 } from '@aws-sdk/client-s3';
+import { must } from '../../../src/base/assert.js';
+import type { AdminClient } from '../../../src/admin/http/client.js';
+import type { InputOf } from '../../../src/admin/operations.js';
+import { type TestPool, until } from '../../support/pool.js';
+
+export type Call = AdminClient['call'];
+
+const POLICY = JSON.stringify({ Version: '2012-10-17', Statement: [{ Sid: 'a', Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
+const RULES = JSON.stringify({ Rules: [{ ID: 'old', Status: 'Enabled', Filter: { Prefix: 'a' }, Expiration: { Days: 30 } }] });
+const inAnHour = (): number => Math.floor(Date.now() / 1000) + 3600;
+
+export async function runJob(call: Call, kind: string, options: InputOf<'job'>['options'] = {}): Promise<void> {
+  await call('job', { kind, action: 'start', options });
+  await until(`${kind} ends`, async () => (await call('job', { kind, action: 'status' })).job.finishedAt !== null, 60_000, 20);
+}
+
+async function accounts(call: Call): Promise<void> {
+  for (const name of ['kept', 'gone']) {
+    await call('policy-create', { name, document: POLICY });
+    await call('user-create', { name, policies: ['read-only'], groups: [], uid: 1000, gid: 1000 });
+    await call('group-create', { name, policies: ['read-only'], users: ['kept'] });
+    await call('role-create', { name, policies: ['kept'], trustUsers: ['kept'], trustGroups: ['kept'], sessionSecondsMax: 3600 });
+  }
+  const holders = { policies: ['gone'], users: ['kept'], groups: ['kept'], roles: ['kept'] };
+  await call('policy-attach', holders);
+  await call('user-set', { name: 'kept', disabled: false, policies: ['kept'] });
+  await call('role-set', { name: 'kept', sessionSecondsMax: 7200, untrustGroups: ['kept'] });
+  await call('group-add', { name: 'kept', users: ['gone'] });
+  const { access_key: id } = await call('key-create', { user: 'kept', expires: inAnHour() });
+  await call('key-set', { id, disabled: false });
+  const rotated = await call('key-rotate', { id, graceSeconds: 600, expires: inAnHour() });
+  for (const noun of ['user', 'group', 'role', 'policy'] as const) await call(`${noun}-show`, { name: 'kept' });
+  for (const noun of ['user', 'group', 'role', 'policy', 'key'] as const) await call(`${noun}-list`, { after: '' });
+  await call('key-delete', { id: rotated.access_key });
+  await call('policy-detach', holders);
+  await call('group-remove', { name: 'gone', users: ['kept'] });
+  for (const noun of ['role', 'group', 'user', 'policy'] as const) await call(`${noun}-delete`, { name: 'gone' });
+  await call('token-create', { name: 'gone', expires: inAnHour() });
+  await call('token-list', {});
+  await call('token-delete', { name: 'gone' });
+}
+
+async function objects(call: Call): Promise<void> {
+  const endpoint = (await call('s3', { settings: { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false } }))?.endpoint;
+  const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
+  const [bucket, key] = ['photos', 'a/b'];
+  const defaultRetention = { mode: 'governance', count: 1, unit: 'days' } as const;
+  await call('bucket-create', { name: bucket, owner: 'owner', uid: 1000, versioning: { state: 'enabled' } });
+  await call('bucket-create', { name: 'locked', versioning: { state: 'enabled', objectLock: true, defaultRetention } });
+  const settings = { region: 'us-east-1', forcePathStyle: true, defaultsMode: 'legacy' } as const;
+  const s3 = new S3({ ...settings, endpoint: must(endpoint ?? undefined, 'S3 runs'), credentials: { accessKeyId, secretAccessKey } });
+  const { VersionId: id = '' } = await s3.putObject({ Bucket: bucket, Key: key, Body: Buffer.alloc(300_000, 1) });
+  const { VersionId: second = '' } = await s3.putObject({ Bucket: bucket, Key: key, Body: 'second' });
+  await s3.putObject({ Bucket: bucket, Key: 'inside/c', Body: 'third' });
+  const { UploadId = '' } = await s3.createMultipartUpload({ Bucket: bucket, Key: key });
+  await s3.createMultipartUpload({ Bucket: bucket, Key: 'unfinished' });
+  s3.destroy();
+  const Statement = [{ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::photos/*' }];
+  await call('bucket-set', { name: bucket, owner: 'owner', private: false, policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
+  await call('bucket-show', { name: bucket });
+  await call('bucket-list', { after: '' });
+  await call('bucket-delete', { name: 'locked' });
+  await call('upload-list', { bucket, prefix: '', from: { key: '', id: 0 } });
+  await call('upload-abort', { bucket, key, id: UploadId, idleMs: 0 });
+  await call('version-locate', { ino: 1, rest: 'photos/a/b' });
+  await call('version-list', { bucket, key, below: false, after: { key: '', id: second } });
+  await call('version-list', { bucket, key: '', below: true, after: { key: 'YQ==', id } });
+  await call('version-read', { bucket, key, id, from: 0 });
+  await call('version-restore', { bucket, key, id });
+  await call('version-delete', { bucket, key, id: second });
+  await call('share', { bucket, key, seconds: 60, user: 'owner', accessKey: accessKeyId, endpoint: 'http://127.0.0.1:9000' });
+  const context = [['aws:Referer', 'a']] as const;
+  await call('policy-test', { user: 'kept', action: 'GetObject', resource: 'photos/a/b', versionId: id, sourceIp: '::1', context });
+  await call('policy-test', { role: 'kept', sessionName: 'test', sessionPolicy: POLICY, action: 'ListBucket', resource: 'photos/a' });
+  await call('lifecycle-set', { bucket, document: RULES, merge: true });
+  await call('lifecycle-show', { bucket });
+  await call('lifecycle-list', { withUploads: true });
+  await call('lifecycle-run', { bucket, dryRun: { document: RULES, atMs: Date.now() + 1e10 } });
+  await call('lifecycle-step', { bucket, next: { prefix: 0, key: 'a', id: 1, noncurrent: 0 } });
+}
+
+async function files(call: Call): Promise<void> {
+  const [path, lock] = ['/photos/a/b', { legalHold: false }];
+  await call('quota-set', { path: '/photos/a', bytes: 1e9, inodes: 1000 });
+  const ino = (await call('quota-show', { path })).quotas[0]?.directory ?? 0;
+  await call('quota-set', { ino, bytes: null });
+  await call('quota-list', { from: 0 });
+  await call('quota-clear', { ino });
+  await call('where', { path, from: 0 });
+  await call('snapshot-create', { name: 'first' });
+  await call('snapshot-create', { name: 'gone' });
+  await call('snapshot-restore', { name: 'first', path: ['photos', 'a'], to: ['copy'], escaped: false, omissions: true });
+  await call('snapshot-restore', { name: 'first', path: ['photos', 'a', 'b'], to: ['copy', 'c'], escaped: true });
+  await call('bucket-create', { name: 'published', directory: '/copy' });
+  await call('snapshot-diff', { from: 'first' });
+  await call('snapshot-diff', { from: 'first', to: 'gone' });
+  await call('snapshot-hold', { name: 'first', until: inAnHour() });
+  await call('snapshot-schedule', { counts: { daily: 2 } });
+  await call('snapshot-list', { sizes: true });
+  await call('snapshot-delete', { name: 'gone' });
+  const retention = { mode: 'governance', untilMs: inAnHour() * 1000 } as const;
+  await call('lock-set', { path: '/photos/inside', lock: { retention } });
+  await call('lock-set', { ino, name: { parent: 1, name: 'a' }, lock });
+  await call('lock-tree', { cursor: [[ino, 0]], lock });
+  await call('lock-show', { path: '/photos/inside' });
+  await call('lock-show', { ino });
+  await call('lock-pool', {});
+  for (const name of ['KEPT', 'GONE']) await call('class-define', { name, code: '2+1', compression: 3, disks: '' });
+  await call('class-set', { ino, name: 'KEPT' });
+  await call('class-show', { ino });
+  await call('class-search', {});
+  await call('class-remove', { name: 'GONE' });
+  await call('lost-list', {});
+}
+
+async function service(call: Call): Promise<void> {
+  await call('settings', { settings: { snapshotKeep: 3 } });
+  await runJob(call, 'scrub', { rate: 1e9 });
+  await runJob(call, 'check', { depth: 'none' });
+  await call('findings', { list: 'found', from: 0 });
+  await call('events', { after: 0, limit: 10 });
+  await call('traffic-history', { after: 0 });
+  const filter = { sinceMs: 0, user: 'kept', bucket: 'photos', prefix: 'a', operation: 'PutObject' };
+  await call('audit-search', { filter, from: { admin: { file: 1, offset: 100 } } });
+  for (const verb of ['audit-search', 'status', 'sync', 'writers', 'console-login', 'stop-progress', 'release'] as const)
+    await call(verb, {});
+  for (const verb of ['traffic', 'metrics'] as const) await call(verb, {});
+}
+
+/** The token must allow everything. */
+export async function tour(call: Call): Promise<void> {
+  for (const part of [accounts, objects, files, service]) await part(call);
+}
+
+export async function changeDisks(call: Call, { root }: TestPool): Promise<void> {
+  const [added, replacement] = [join(root, 'added'), join(root, 'replacement')];
+  await Promise.all([mkdir(added), mkdir(replacement)]);
+  await call('disk-add', { directory: added });
+  await call('class-group', { group: 'new', disks: [added] });
+  await call('offline', { disk: added });
+  await call('status', {});
+  await call('online', { disk: added });
+  await call('disk-drain', { disk: added, on: false });
+  await call('disk-replace', { disk: added, directory: replacement });
+  await call('offline', { disk: replacement });
+  await call('disk-remove', { disk: replacement, force: true });
+}

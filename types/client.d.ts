@@ -1,0 +1,2912 @@
+// "npm run docs" generates this file from the code. Do not edit it. docs/guides/api.md describes the client.
+
+export declare class AdminClient {
+  /** `endpoint` is the console's URL. The server verifies `pool`, which in a cluster chooses the partition. */
+  constructor(options: { endpoint: string; token: string; pool?: string | undefined });
+  /** Runs an operation. With `task`, long work is answered step by step. @throws AdminError */
+  call<Name extends keyof Operations>(
+    name: Name,
+    request: Operations[Name]['request'],
+    options?: { task?: string | undefined; signal?: AbortSignal | undefined },
+  ): Promise<Operations[Name]['answer']>;
+}
+
+export interface AdminError extends Error {
+  /** Such as "ENOENT". It is "ENOTCONN" if the server cannot be reached. */
+  readonly code: string;
+  readonly hint: string | undefined;
+}
+
+export interface Operations {
+  /** Probe the disks, and report the health and space of the pool. */
+  'status': {
+    request: Record<string, never>;
+    answer: {
+      /** STANDARD comes first. This field and the next two are null while the pool is closed. */
+      classes?: ReadonlyArray<{
+        name: string;
+        /** K+M */
+        code: string;
+        /** off, or zstd:LEVEL */
+        compression: string;
+        /** The group of disks that holds its data, or null for all disks. */
+        group: string | null;
+        /** With all disks online and all shards intact. */
+        survives: number;
+        /** In addition to what is missing now. */
+        survives_now: number;
+        /** The number of disks that take its new blobs. */
+        disks: number;
+        /** The size of its blobs, before redundancy. It is null before the first count. */
+        stored_bytes: number | null;
+        /** Classes that share disks share this space too. */
+        free_bytes: number;
+      }> | null;
+      index?: {
+        /** With all disks online and all shards intact. */
+        survives: number;
+        /** In addition to what is missing now. */
+        survives_now: number;
+      } | null;
+      awaiting_conversion?: {
+        files: number;
+        /** Data that files share counts once for each. */
+        bytes: number;
+        /** False if there is more: the queue is too long to count, or the search for such data is still running. */
+        complete: boolean;
+      } | null;
+      pool: string;
+      pool_id: string;
+      state: "mounted" | "served" | "read-only" | "unmounted" | "dead";
+      health: "good" | "degraded" | "endangered" | "failing" | "unknown";
+      /** Why the pool is not healthy, the worst problem first. */
+      problems: ReadonlyArray<{
+        code: "daemon-dead" | "destroyed" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "service";
+        /** The health that this problem alone would give the pool. */
+        health: "degraded" | "endangered" | "failing";
+        message: string;
+      }>;
+      /** How many more disks can fail without loss of data. It is absent while the pool is closed. */
+      disks_may_fail?: number;
+      /** Risks in the pool's layout, such as disks that share a device. They do not affect its health. */
+      warnings: ReadonlyArray<string>;
+      /** The messages of `problems`, followed by notes that do not affect health. */
+      messages: ReadonlyArray<string>;
+      /** K+M of the class STANDARD or, while the pool is closed, the code with which it was created. */
+      code: string;
+      encrypted?: boolean;
+      recovery_undecided?: boolean;
+      mountpoint: string | null;
+      /** While the pool is not mounted: the verb of the command that has it open, or null. */
+      work: string | null;
+      disks: ReadonlyArray<{
+        path: string;
+        id: string;
+        number: number;
+        role: "data" | "witness";
+        zone: string | null;
+        /** The disk's group, for storage classes. It is absent while the pool is closed. */
+        group?: string | null;
+        /** While unmounted, online means that the superblock can be read and names this pool. */
+        state: "online" | "suspect" | "offline" | "failed" | "draining" | "healing";
+        /** Whether the disk can be read now. */
+        present: boolean;
+        /** Why it is offline. */
+        reason: string | null;
+        /** The operator took it offline with `disk offline`. */
+        taken_offline?: boolean;
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        /** The size of the disk's file system. The used and free bytes also refer to the whole file system. */
+        size_bytes: number;
+        used_bytes: number;
+        free_bytes: number;
+        /** Null if the number is unknown, or the file system has no fixed number of inodes. */
+        free_inodes: number | null;
+        /** The shards in use at `counted_at`. Null before the first count, and while the pool is closed. */
+        shards: number | null;
+        shard_bytes: number | null;
+        /** Space that the pool has allocated for use when the disk is full. */
+        reserve_bytes: number;
+        other_bytes: number | null;
+        /** The share, from 0 to 1, that shards take of the space available to them. Rebalance evens it out. */
+        level: number | null;
+        /** Seconds since 1970. */
+        counted_at: number | null;
+        errors: number;
+        /** Null unless the disk lies on one known device. */
+        hardware?: {
+          /** Such as /dev/sda. */
+          device: string;
+          model: string | null;
+          serial: string | null;
+          smart: "passed" | "failing" | null;
+        } | null;
+      }>;
+      voters: ReadonlyArray<{
+        path: string;
+        state: "online" | "damaged" | "behind" | "broken" | "absent" | "unknown";
+        reason: string | null;
+        synced_position: number;
+        replica_position: number;
+      }>;
+      usable_bytes: number;
+      used_bytes: number;
+      free_bytes: number;
+      /** Null while the pool is closed. */
+      compression?: {
+        /** The pool's setting. A storage class may have another. */
+        setting: string;
+        /** This field and the following ones are null until the blobs have been counted. */
+        compressed_blobs: number | null;
+        /** The content of all blobs, compressed or not. */
+        content_bytes: number | null;
+        /** The size of the same blobs as they are stored, without parity. */
+        stored_bytes: number | null;
+        ratio: number | null;
+      } | null;
+      endangered_blobs: number;
+      /** Null before the first count, and while the pool is closed. */
+      last_count: {
+        /** Every blob had all its shards, each on a disk that was online. */
+        whole: boolean;
+        blobs: number;
+        endangered_blobs: number;
+        /** The blobs that were intact except for shards on offline disks. */
+        out_blobs: number;
+        /** The blobs whose rows in the index cannot be read. "ostraka check --repair" repairs them. */
+        damaged_rows: number;
+        /** Seconds since 1970. */
+        counted_at: number;
+      } | null;
+      troubles: ReadonlyArray<{
+        /** A description of the task that failed. */
+        service: string;
+        code: string;
+        message: string;
+      }>;
+      /** The jobs that are running or have run. Empty while the pool is closed. */
+      jobs: ReadonlyArray<{
+        kind: string;
+        state: "idle" | "waiting" | "running" | "paused" | "done" | "failed" | "cancelled";
+        done_bytes: number;
+        /** 0 if the total is unknown. */
+        total_bytes: number;
+        done_items: number;
+        total_items: number;
+        /** In bytes, or in items if the job counts no bytes. */
+        rate_per_second: number;
+        seconds_left: number | null;
+        started_at: number | null;
+        finished_at: number | null;
+        message: string | null;
+        /** The result of the last finished run. */
+        result: unknown;
+      }>;
+      /** The number of inodes. */
+      objects: number;
+      /** Null while unmounted. */
+      log: {
+        epoch: number;
+        position: number;
+        durable_position: number;
+      } | null;
+      daemon_pid: number | null;
+      /** Null while unmounted. */
+      front_end: {
+        /** The FUSE binding, which carries requests between the kernel and the daemon. */
+        binding: "channel" | "fuse-native";
+        /** The negotiated protocol version, or null if the binding does not report it. */
+        protocol: string | null;
+        kernel_protocol: string | null;
+        /** The flags that were negotiated with the kernel, or requested from the binding. */
+        flags: ReadonlyArray<string>;
+        /** The flags that the kernel offered and the daemon does not use. */
+        flags_left: ReadonlyArray<string>;
+        requests: number;
+        under_way: number;
+        /** The number of requests that failed with EIO. */
+        failures: number;
+        interrupts: number;
+        open_files: number;
+        /** The replies and notifications that the kernel refused. Each one is a bug. */
+        refused_replies: number;
+        refused_notifications: number;
+        operations: ReadonlyArray<{
+          count: number;
+          p50_us: number;
+          p99_us: number;
+          max_us: number;
+          /** Element i counts the durations from 2^(i-1) µs up to, but not including, 2^i µs. */
+          histogram: ReadonlyArray<number>;
+          operation: string;
+          failures: number;
+        }>;
+        /** The durations of event-loop ticks. A request that arrives during a tick waits for its end. */
+        loop_delay: {
+          count: number;
+          p50_us: number;
+          p99_us: number;
+          max_us: number;
+          /** Element i counts the durations from 2^(i-1) µs up to, but not including, 2^i µs. */
+          histogram: ReadonlyArray<number>;
+        };
+        loop_stalls?: {
+          count: number;
+          own: number;
+        };
+      } | null;
+      /** Null unless S3 is enabled. */
+      s3?: {
+        /** The URL for clients, with the real port. Null while no server runs. */
+        endpoint: string | null;
+        /** Why the server could not start. The daemon keeps trying. */
+        error: string | null;
+        listen: string;
+        cert: string | null;
+        key: string | null;
+        domain: string | null;
+        region: string;
+        signature_v2: boolean;
+        block_public_access: boolean;
+        limits: {
+          connections: number;
+          address_connections: number;
+          key_connections: number;
+          requests: number;
+          address_requests: number;
+          key_requests: number;
+          anonymous_requests: number;
+          rate: number;
+          address_rate: number;
+          key_rate: number;
+          anonymous_rate: number;
+          failures: number;
+          address_failures: number;
+        };
+        trusted_proxies: ReadonlyArray<string>;
+        /** Null while no server runs. */
+        load: {
+          connections: number;
+          requests: number;
+          refusals: {
+            connections: number;
+            address_connections: number;
+            key_connections: number;
+            requests: number;
+            address_requests: number;
+            key_requests: number;
+            anonymous_requests: number;
+            rate: number;
+            address_rate: number;
+            key_rate: number;
+            anonymous_rate: number;
+            failures: number;
+            address_failures: number;
+            memory: number;
+            timeout: number;
+          };
+        } | null;
+      } | null;
+      /** Null unless the console is enabled. */
+      console?: {
+        /** With the real port. Null while no server runs. */
+        url: string | null;
+        /** Why the server could not start. The daemon keeps trying. */
+        error: string | null;
+        listen: string;
+        cert: string | null;
+        key: string | null;
+        domains: ReadonlyArray<string>;
+        trusted_proxies: ReadonlyArray<string>;
+        /** Whether a token for /metrics exists. */
+        metrics_token: boolean;
+      } | null;
+      /** Null while the pool is closed. */
+      snapshots?: {
+        count: number;
+        /** The file data that only snapshots hold. It is not part of the pool's `used_bytes`. */
+        bytes: number;
+        /** The deleted snapshots whose data is still being freed. */
+        deleting: number;
+        /** Null if there is none, or if it cannot be read. */
+        schedule: {
+          hourly: number;
+          daily: number;
+          weekly: number;
+          monthly: number;
+          yearly: number;
+        } | null;
+      } | null;
+      /** The unfinished multipart uploads. It is absent while the pool is closed. */
+      uploads?: {
+        count: number;
+        bytes: number;
+        /** When the oldest was started, or null if there is none. */
+        oldest_at: number | null;
+      };
+      /** The count begins when the daemon starts. Null while the pool is closed. */
+      audit?: {
+        dropped_lines: number;
+      } | null;
+      cluster?: {
+        name: string;
+        partition: number;
+        partitions: number;
+        node: string;
+        leader: string | null;
+      };
+    };
+  };
+  /** Report the nodes, the partitions and the etcd of a cluster. */
+  'cluster-report': {
+    request: Record<string, never>;
+    answer: {
+      name: string;
+      encrypted: boolean;
+      lease_seconds: number;
+      /** etcd was rolled back, and the cluster waits for `ostraka recover`. */
+      halted: boolean;
+      /** What is wrong with etcd, each with its remedy. */
+      problems: ReadonlyArray<string>;
+      etcd: ReadonlyArray<{
+        url: string;
+        online: boolean;
+        error: string | null;
+        version: string | null;
+        leader: boolean | null;
+        database_bytes: number | null;
+        /** The alarms that etcd has raised, such as NOSPACE. */
+        alarms: ReadonlyArray<string>;
+      }>;
+      nodes: ReadonlyArray<{
+        name: string;
+        zone: string | null;
+        address: string;
+        online: boolean;
+        /** This field and the next two are null while the node is offline. */
+        pid: number | null;
+        version: string | null;
+        /** The URL of the node's S3 server. */
+        endpoint: string | null;
+        leads: ReadonlyArray<number>;
+        /** The partitions that the node leads or could take over at once. */
+        up_to_date: ReadonlyArray<number>;
+        /** After a rollback of etcd: the node runs, and the stores have everything that its replicas hold. */
+        halted: boolean;
+      }>;
+      partitions: ReadonlyArray<{
+        number: number;
+        /** The name under which other commands address the partition. */
+        pool: string;
+        leader: string | null;
+        /** False while the leader is starting. */
+        ready: boolean;
+        /** The process id of the partition's daemon, on the leader's machine. */
+        pid: number | null;
+        /** The node that `ostraka cluster move` chose. */
+        preferred: string | null;
+      }>;
+    };
+  };
+  /** Change the given settings, and report all that were set. */
+  'settings': {
+    request: {
+      /** The default is {}. */
+      settings?: {
+        durability?: "interval" | "close";
+        commitIntervalMs?: number;
+        readCacheBytes?: number;
+        uploadMemoryBytes?: number;
+        snapshotIntervalMs?: number;
+        snapshotKeep?: number;
+        auditBytes?: 0 | number;
+        storeTimeoutMs?: number;
+        compressionLevel?: number;
+        uploadExpiryDays?: number;
+      };
+    };
+    answer: {
+      settings?: {
+        durability?: "interval" | "close";
+        commitIntervalMs?: number;
+        readCacheBytes?: number;
+        uploadMemoryBytes?: number;
+        snapshotIntervalMs?: number;
+        snapshotKeep?: number;
+        auditBytes?: 0 | number;
+        storeTimeoutMs?: number;
+        compressionLevel?: number;
+        uploadExpiryDays?: number;
+      };
+      /** The settings that take effect at the next mount. */
+      pending: ReadonlyArray<string>;
+    };
+  };
+  /** Make everything durable that has reached the daemon. */
+  'sync': {
+    request: Record<string, never>;
+    answer: Record<string, never>;
+  };
+  /** List the files that are open for writing, which may have dirty pages in the kernel. */
+  'writers': {
+    request: Record<string, never>;
+    answer: {
+      mountpoint: string | null;
+      paths: ReadonlyArray<string>;
+    };
+  };
+  /** Apply and store the settings of the S3 server; without them, disable it. */
+  's3': {
+    request: {
+      settings?: {
+        host: string;
+        port: number;
+        tls?: {
+          cert: string;
+          key: string;
+        };
+        domain?: string;
+        region: string;
+        signatureV2: boolean;
+        blockPublicAccess?: boolean;
+        limits?: {
+          connections?: number;
+          address_connections?: number;
+          key_connections?: number;
+          requests?: number;
+          address_requests?: number;
+          key_requests?: number;
+          anonymous_requests?: number;
+          rate?: number;
+          address_rate?: number;
+          key_rate?: number;
+          anonymous_rate?: number;
+          failures?: number;
+          address_failures?: number;
+        };
+        trustedProxies?: ReadonlyArray<string>;
+      };
+    };
+    answer: {
+      /** The URL for clients, with the real port. Null while no server runs. */
+      endpoint: string | null;
+      /** Why the server could not start. The daemon keeps trying. */
+      error: string | null;
+      listen: string;
+      cert: string | null;
+      key: string | null;
+      domain: string | null;
+      region: string;
+      signature_v2: boolean;
+      block_public_access: boolean;
+      limits: {
+        connections: number;
+        address_connections: number;
+        key_connections: number;
+        requests: number;
+        address_requests: number;
+        key_requests: number;
+        anonymous_requests: number;
+        rate: number;
+        address_rate: number;
+        key_rate: number;
+        anonymous_rate: number;
+        failures: number;
+        address_failures: number;
+      };
+      trusted_proxies: ReadonlyArray<string>;
+      /** Null while no server runs. */
+      load: {
+        connections: number;
+        requests: number;
+        refusals: {
+          connections: number;
+          address_connections: number;
+          key_connections: number;
+          requests: number;
+          address_requests: number;
+          key_requests: number;
+          anonymous_requests: number;
+          rate: number;
+          address_rate: number;
+          key_rate: number;
+          anonymous_rate: number;
+          failures: number;
+          address_failures: number;
+          memory: number;
+          timeout: number;
+        };
+      } | null;
+    } | null;
+  };
+  /** Apply and store the settings of the console and this API; without them, disable both. */
+  'console': {
+    request: {
+      settings?: {
+        host: string;
+        port: number;
+        tls?: {
+          cert: string;
+          key: string;
+        };
+        domains?: ReadonlyArray<string>;
+        trustedProxies?: ReadonlyArray<string>;
+        metricsTokenSha256?: string;
+      };
+    };
+    answer: {
+      /** With the real port. Null while no server runs. */
+      url: string | null;
+      /** Why the server could not start. The daemon keeps trying. */
+      error: string | null;
+      listen: string;
+      cert: string | null;
+      key: string | null;
+      domains: ReadonlyArray<string>;
+      trusted_proxies: ReadonlyArray<string>;
+      /** Whether a token for /metrics exists. */
+      metrics_token: boolean;
+    } | null;
+  };
+  /** Create a link that starts a session of the console's operator. */
+  'console-login': {
+    request: Record<string, never>;
+    answer: {
+      url: string;
+      /** Seconds since 1970. */
+      expires_at: number;
+    };
+  };
+  /** Make everything durable, and hand the pool over to the daemon that `command` starts. */
+  'restart': {
+    request: {
+      command: ReadonlyArray<string>;
+    };
+    answer: {
+      pid: number;
+      served: boolean;
+    } | null;
+  };
+  /** Unmount, make everything durable and exit. */
+  'stop': {
+    request: {
+      /** Unmounts even if files are open. The default is false. */
+      lazy?: boolean;
+    };
+    answer: {
+      pid: number;
+      stalled_disks: ReadonlyArray<string>;
+      durable: boolean;
+      served: boolean;
+    } | null;
+  };
+  /** Report the progress of a stop, and what remains to be written. */
+  'stop-progress': {
+    request: Record<string, never>;
+    answer: {
+      /** It is `serving` unless a stop was requested. */
+      step: "serving" | "unmounting" | "closing";
+      /** Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown. */
+      dirty_bytes: number;
+      /** Data that is stored, and waits for a sync. */
+      unsynced_bytes: number;
+      /** The changes of the index that are not durable. */
+      changes: number;
+      /** The paths of the disks that have not answered for a while. */
+      late_disks: ReadonlyArray<string>;
+      opened_for?: "mount" | "serving" | "command" | "reading";
+    };
+  };
+  /** Tell a daemon that was started for one command that this command has ended. */
+  'release': {
+    request: Record<string, never>;
+    answer: {
+      /** The daemon stays up for other connections. */
+      stays: boolean;
+    };
+  };
+  /** Read the I/O counters of the mount and the disks. */
+  'traffic': {
+    request: Record<string, never>;
+    answer: {
+      /** Differs between any two openings of a pool, whose counters cannot be compared. */
+      session: string;
+      elapsed_ms: number;
+      /** Null if the pool is open without a mount. */
+      front_end: {
+        read: {
+          operations: number;
+          bytes: number;
+          ms: number;
+        };
+        write: {
+          operations: number;
+          bytes: number;
+          ms: number;
+        };
+        sync: {
+          operations: number;
+          bytes: number;
+          ms: number;
+        };
+      } | null;
+      disks: ReadonlyArray<{
+        number: number;
+        path: string;
+        role: "data" | "witness";
+        present: boolean;
+        traffic: {
+          read: {
+            operations: number;
+            bytes: number;
+            ms: number;
+          };
+          write: {
+            operations: number;
+            bytes: number;
+            ms: number;
+          };
+          sync: {
+            operations: number;
+            bytes: number;
+            ms: number;
+          };
+        };
+      }>;
+    };
+  };
+  /** Show the rates of the front ends in the last ten minutes. */
+  'traffic-history': {
+    request: {
+      /** Seconds since 1970. */
+      after?: number;
+    };
+    answer: {
+      samples: ReadonlyArray<{
+        /** Seconds since 1970. */
+        time: number;
+        /** Null while that front end is not running. */
+        mount: {
+          read_bytes_per_second: number;
+          write_bytes_per_second: number;
+          /** Requests of every kind. */
+          operations_per_second: number;
+          /** The mean, or null if there was no such request. */
+          read_latency_ms: number | null;
+          write_latency_ms: number | null;
+        } | null;
+        s3: {
+          read_bytes_per_second: number;
+          write_bytes_per_second: number;
+          /** Requests of every kind. */
+          operations_per_second: number;
+          /** The mean, or null if there was no such request. */
+          read_latency_ms: number | null;
+          write_latency_ms: number | null;
+        } | null;
+      }>;
+    };
+  };
+  /** Return the text of a pool's metrics. */
+  'metrics': {
+    request: Record<string, never>;
+    answer: string;
+  };
+  /** List the events that follow the id `after`, or without it the newest ones. */
+  'events': {
+    request: {
+      after?: number;
+      limit?: number;
+    };
+    answer: {
+      /** The oldest comes first. */
+      items: ReadonlyArray<{
+        /** Each event of a pool has a higher id than the one before it. */
+        id: number;
+        /** Seconds since 1970. */
+        time: number;
+        /** Such as "disk-offline". Later versions may add kinds. */
+        kind: string;
+        severity: "info" | "warning" | "critical";
+        /** One or more whole sentences. */
+        message: string;
+        /** The pool's health at that time. */
+        health: string;
+        /** The number of the disk that the event concerns. */
+        disk: number | null;
+        resolves: {
+          id: number;
+          severity: "info" | "warning" | "critical";
+        } | null;
+      }>;
+    };
+  };
+  /** Send a test message to one alert receiver, or to all. */
+  'alert-test': {
+    request: {
+      id?: number;
+    };
+    answer: ReadonlyArray<{
+      /** The receiver's id. */
+      id: number;
+      receiver: string;
+      /** Null if the receiver accepted the message. */
+      error: string | null;
+    }>;
+  };
+  /** Search the audit log from its end. */
+  'audit-search': {
+    request: {
+      /** The default is {}. */
+      filter?: {
+        sinceMs?: number;
+        user?: string;
+        accessKey?: string;
+        bucket?: string;
+        prefix?: string;
+        operation?: string;
+        denied?: boolean;
+        failed?: boolean;
+        admin?: boolean;
+      };
+      /** The `next` of an earlier answer. Without it, the search begins with the newest line. */
+      from?: {
+        [name: string]: {
+          file: number;
+          offset: number;
+        };
+      };
+    };
+    answer: {
+      /** The newest line comes first. */
+      items: ReadonlyArray<{
+        time: string;
+      }>;
+      /** Null at the start of the log. */
+      next: {
+        [name: string]: {
+          file: number;
+          offset: number;
+        };
+      } | null;
+      /** Whether the part that was read has damaged lines, or reports dropped ones. */
+      has_gaps: boolean;
+    };
+  };
+  /** Add a disk. */
+  'disk-add': {
+    request: {
+      /** An empty directory of the server, or the address of a store. */
+      directory: string;
+      /** The default is null. */
+      zone?: string | null;
+      /** The group of disks, for storage classes. */
+      group?: string;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        state: "active" | "draining" | "failed";
+      };
+      /** For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it. */
+      gone: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Start or cancel moving all shards off a disk. */
+  'disk-drain': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk: string;
+      /** The default is true. */
+      on?: boolean;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        state: "active" | "draining" | "failed";
+      };
+      /** For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it. */
+      gone: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Replace a disk, and report the new one. */
+  'disk-replace': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk: string;
+      /** An empty directory of the server, or the address of a store. */
+      directory: string;
+      /** The default is false. */
+      force?: boolean;
+      /** The group of disks, for storage classes. */
+      group?: string;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        state: "active" | "draining" | "failed";
+      };
+      /** For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it. */
+      gone: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Remove a disk permanently. */
+  'disk-remove': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk: string;
+      /** The default is false. */
+      force?: boolean;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        state: "active" | "draining" | "failed";
+      };
+      /** For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it. */
+      gone: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Take a disk offline for planned work, and close its files. */
+  'offline': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk: string;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        present: boolean;
+        taken_offline: boolean;
+        /** Why it is not present. */
+        reason: string | null;
+      };
+      /** False if the disk was in that state already. */
+      changed: boolean;
+      /** Whether this daemon can run heal, which a read-only one cannot. */
+      heals: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** End the planned work on a disk, and try to open it. */
+  'online': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk: string;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        present: boolean;
+        taken_offline: boolean;
+        /** Why it is not present. */
+        reason: string | null;
+      };
+      /** False if the disk was in that state already. */
+      changed: boolean;
+      /** Whether this daemon can run heal, which a read-only one cannot. */
+      heals: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Control or report a long job. */
+  'job': {
+    request: {
+      /** One of scrub, heal, drain, rebalance, convert, check, snapshot (an index backup) and export. */
+      kind: string;
+      action: "start" | "pause" | "resume" | "cancel" | "status";
+      /** `rate` in bytes per second; for a check `depth` and `repair`; for an export `path`. */
+      options?: {
+        [name: string]: unknown;
+      };
+    };
+    answer: {
+      job: {
+        kind: string;
+        state: "idle" | "waiting" | "running" | "paused" | "done" | "failed" | "cancelled";
+        doneBytes: number;
+        doneItems: number;
+        message: string | null;
+        /** The result of the last finished run. */
+        result: unknown;
+        totalBytes: number;
+        totalItems: number;
+        ratePerSecond: number;
+        secondsLeft: number | null;
+        startedAt: number | null;
+        finishedAt: number | null;
+      };
+      /** The finished runs, newest first. */
+      history: ReadonlyArray<{
+        outcome: "done" | "failed" | "cancelled";
+        startedAt: number;
+        finishedAt: number;
+        doneBytes: number;
+        doneItems: number;
+        message: string | null;
+        /** The result of the last finished run. */
+        result: unknown;
+      }>;
+    };
+  };
+  /** List the findings of the last check, from the position `from`. */
+  'findings': {
+    request: {
+      list: "found" | "steps" | "repaired" | "left";
+      /** The default is 0. */
+      from?: number;
+    };
+    answer: {
+      findings: ReadonlyArray<{
+        code: string;
+        severity: "error" | "warning";
+        message: string;
+        /** What the repair does, if there is one. */
+        repair?: string;
+        /** The affected files, with one character for each byte. */
+        paths: ReadonlyArray<string>;
+        ino?: number;
+        blob?: number;
+        parent?: number;
+        name?: string;
+      }>;
+      total: number;
+    };
+  };
+  /** List the files with lost data, or with data that was given up. */
+  'lost-list': {
+    request: {
+      /** The default is false. */
+      givenUp?: boolean;
+    };
+    answer: {
+      files: ReadonlyArray<{
+        ino: number;
+        /** The id of the snapshot that holds it. */
+        snapshot?: number;
+        /** From the root of the pool, with one character for each byte. Null if the file has no name. */
+        path: string | null;
+        /** The length of its extents in lost blobs, of which parts may still be readable. */
+        bytes: number;
+      }>;
+      /** The list is cut off. */
+      more: boolean;
+    };
+  };
+  /** Put a file's lost data back from a copy on the server. */
+  'lost-put-back': {
+    request: {
+      file: {
+        ino: number;
+        /** The id of the snapshot that holds it. */
+        snapshot?: number;
+      };
+      copy: string;
+      /** The default is false. */
+      unverified?: boolean;
+    };
+    answer: {
+      /** The bytes that were lost and are back. */
+      bytes: number;
+      /** What proves that these are the original bytes. */
+      verified_by: ReadonlyArray<"etag" | "checksum" | "shard-digests">;
+    };
+  };
+  /** Give up the lost data of files. */
+  'lost-give-up': {
+    request: {
+      files: ReadonlyArray<{
+        ino: number;
+        /** The id of the snapshot that holds it. */
+        snapshot?: number;
+      }>;
+    };
+    answer: {
+      bytes: number;
+    };
+  };
+  /** Create or change a storage class. */
+  'class-define': {
+    request: {
+      name: string;
+      /** K+M. An omitted field is unchanged, or has its default in a new class. */
+      code?: string;
+      /** The zstd level, or 0 for none. */
+      compression?: number;
+      /** A group of disks, or an empty text for all disks. */
+      disks?: string;
+    };
+    answer: {
+      name: string;
+      /** K+M */
+      code: string;
+      /** off, or zstd:LEVEL */
+      compression: string;
+      /** The group of disks that holds its data, or null for all disks. */
+      group: string | null;
+      created: boolean;
+      /** Whether a conversion is under way or waiting. */
+      converting: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Remove a storage class that is not in use. */
+  'class-remove': {
+    request: {
+      name: string;
+    };
+    answer: Record<string, never>;
+  };
+  /** Give a file or a tree a storage class. */
+  'class-set': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+      name: string;
+    };
+    answer: {
+      class: {
+        name: string;
+        /** K+M */
+        code: string;
+        /** off, or zstd:LEVEL */
+        compression: string;
+        /** The group of disks that holds its data, or null for all disks. */
+        group: string | null;
+      };
+      /** For a file: whether it awaits conversion. For a directory: whether anything in the pool does. */
+      converting: boolean;
+      /** Some change of class has not reached all of its files yet. */
+      applying: boolean;
+      /** The inodes that changes of class have visited since the pool was opened. */
+      visited: number;
+    };
+  };
+  /** Show the storage class of a file or directory. */
+  'class-show': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+    };
+    answer: {
+      class: {
+        name: string;
+        /** K+M */
+        code: string;
+        /** off, or zstd:LEVEL */
+        compression: string;
+        /** The group of disks that holds its data, or null for all disks. */
+        group: string | null;
+      };
+      /** For a file: whether it awaits conversion. For a directory: whether anything in the pool does. */
+      converting: boolean;
+      /** Some change of class has not reached all of its files yet. */
+      applying: boolean;
+      /** The inodes that changes of class have visited since the pool was opened. */
+      visited: number;
+    };
+  };
+  /** Begin a search of the pool for data that does not match its class. */
+  'class-search': {
+    request: Record<string, never>;
+    answer: Record<string, never>;
+  };
+  /** Put disks into a group, or with an empty name into none. */
+  'class-group': {
+    request: {
+      group: string;
+      disks: ReadonlyArray<string>;
+    };
+    answer: {
+      group: string | null;
+      disks: ReadonlyArray<number>;
+      converting: boolean;
+    };
+  };
+  /** Limit the bytes and inodes in a directory tree. */
+  'quota-set': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+      /** Null means no limit, and an omitted limit is unchanged. */
+      bytes?: number | null;
+      /** Null means no limit, and an omitted limit is unchanged. */
+      inodes?: number | null;
+    };
+    answer: {
+      quotas: ReadonlyArray<{
+        /** The path of the quota's directory. */
+        path: string;
+        directory: number;
+        state: "active" | "counting";
+        bytes_used: number;
+        /** null: no limit. */
+        bytes_limit: number | null;
+        inodes_used: number;
+        inodes_limit: number | null;
+      }>;
+      /** The value of `from` for the next page, or null after the last page. */
+      next: number | null;
+    };
+  };
+  /** List the quotas that apply to a file or directory, innermost first. */
+  'quota-show': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+    };
+    answer: {
+      quotas: ReadonlyArray<{
+        /** The path of the quota's directory. */
+        path: string;
+        directory: number;
+        state: "active" | "counting";
+        bytes_used: number;
+        /** null: no limit. */
+        bytes_limit: number | null;
+        inodes_used: number;
+        inodes_limit: number | null;
+      }>;
+      /** The value of `from` for the next page, or null after the last page. */
+      next: number | null;
+    };
+  };
+  /** List all quotas. */
+  'quota-list': {
+    request: {
+      /** The `next` of the previous page. The default is 0. */
+      from?: number;
+    };
+    answer: {
+      quotas: ReadonlyArray<{
+        /** The path of the quota's directory. */
+        path: string;
+        directory: number;
+        state: "active" | "counting";
+        bytes_used: number;
+        /** null: no limit. */
+        bytes_limit: number | null;
+        inodes_used: number;
+        inodes_limit: number | null;
+      }>;
+      /** The value of `from` for the next page, or null after the last page. */
+      next: number | null;
+    };
+  };
+  /** Remove a directory's own quota. */
+  'quota-clear': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+    };
+    answer: {
+      quotas: ReadonlyArray<{
+        /** The path of the quota's directory. */
+        path: string;
+        directory: number;
+        state: "active" | "counting";
+        bytes_used: number;
+        /** null: no limit. */
+        bytes_limit: number | null;
+        inodes_used: number;
+        inodes_limit: number | null;
+      }>;
+      /** The value of `from` for the next page, or null after the last page. */
+      next: number | null;
+      /** The directory's inode number. */
+      directory?: number;
+    };
+  };
+  /** Change the retention or the legal hold of a file or a tree. */
+  'lock-set': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+      /** With `ino`: its name, with one character for each byte. */
+      name?: {
+        parent: number;
+        name: string;
+      };
+      lock: {
+        /** Null removes the retention. `untilMs` is in milliseconds since 1970. */
+        retention?: {
+          mode: "governance" | "compliance";
+          untilMs: number;
+        } | null;
+        legalHold?: boolean;
+        bypassGovernance?: boolean;
+      };
+    };
+    answer: {
+      changed: number;
+      /** The inodes that already had this lock, or a stricter one. */
+      unchanged: number;
+      /** The inodes whose retention forbids the change. `refusal` is the reason for the first. */
+      refused: number;
+      refusal?: string;
+      /** The entries in the directories that were reached. */
+      found: number;
+      /** It is empty after the last step. */
+      cursor: ReadonlyArray<ReadonlyArray<number>>;
+    };
+  };
+  /** Take the next step of lock-set. */
+  'lock-tree': {
+    request: {
+      cursor: ReadonlyArray<ReadonlyArray<number>>;
+      lock: {
+        /** Null removes the retention. `untilMs` is in milliseconds since 1970. */
+        retention?: {
+          mode: "governance" | "compliance";
+          untilMs: number;
+        } | null;
+        legalHold?: boolean;
+        bypassGovernance?: boolean;
+      };
+    };
+    answer: {
+      changed: number;
+      /** The inodes that already had this lock, or a stricter one. */
+      unchanged: number;
+      /** The inodes whose retention forbids the change. `refusal` is the reason for the first. */
+      refused: number;
+      refusal?: string;
+      /** The entries in the directories that were reached. */
+      found: number;
+      /** It is empty after the last step. */
+      cursor: ReadonlyArray<ReadonlyArray<number>>;
+    };
+  };
+  /** Show the lock of a file or directory. */
+  'lock-show': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+    };
+    answer: {
+      holds_locks: boolean;
+      /** When the last of them ends. It is null if there are none, or if one has no end. */
+      holds_locks_until: string | null;
+      /** True if the file or directory itself cannot be removed now. */
+      locked: boolean;
+      retention: {
+        mode: "governance" | "compliance";
+        until: string;
+      } | null;
+      legal_hold: boolean;
+      immutable: boolean;
+      append_only: boolean;
+    };
+  };
+  /** Say whether any file or version in the pool is locked. */
+  'lock-pool': {
+    request: Record<string, never>;
+    answer: {
+      holds_locks: boolean;
+      /** When the last of them ends. It is null if there are none, or if one has no end. */
+      holds_locks_until: string | null;
+    };
+  };
+  /** Show the blobs of a file, and the disk of each shard. */
+  'where': {
+    request: {
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+      /** The `next` of the previous page. The default is 0. */
+      from?: number;
+    };
+    answer: {
+      /** The file's storage class. */
+      class?: string;
+      size: number;
+      pending_bytes: number;
+      extents: number;
+      inline_bytes: number;
+      blobs: ReadonlyArray<{
+        blob: number;
+        /** K+M */
+        code: string;
+        /** The storage class under which it was stored. */
+        class?: string;
+        /** The number of the file's bytes in this blob. */
+        file_bytes: number;
+        /** This field and the next two describe the entire blob, which may hold other files too. */
+        compressed?: boolean;
+        content_bytes?: number;
+        /** Without parity. */
+        stored_bytes?: number;
+        shards: ReadonlyArray<number | null>;
+      }>;
+      disks: ReadonlyArray<{
+        number: number;
+        path: string;
+      }>;
+      /** The value of `from` for the next page, or null after the last page. */
+      next: number | null;
+    };
+  };
+  /** Take a snapshot. */
+  'snapshot-create': {
+    request: {
+      /** The default is the time. */
+      name?: string;
+    };
+    answer: {
+      name: string;
+      created_at: number;
+      /** Null unless a hold is in force. */
+      held_until: number | null;
+      /** The schedule took it, and may delete it. */
+      scheduled: boolean;
+    };
+  };
+  /** List the snapshots. */
+  'snapshot-list': {
+    request: {
+      /** Counts the space that deleting each would free. The default is false. */
+      sizes?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        name: string;
+        created_at: number;
+        /** Null unless a hold is in force. */
+        held_until: number | null;
+        /** The schedule took it, and may delete it. */
+        scheduled: boolean;
+        /** The file data that deleting only this snapshot would free. Null if it could not be counted. */
+        freed_bytes: number | null;
+      }>;
+      /** The number of snapshots. */
+      state: number;
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Compare a snapshot with a later one, or with the present files. */
+  'snapshot-diff': {
+    request: {
+      from: string;
+      to?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        change: "added" | "changed" | "removed" | "renamed";
+        type: "file" | "directory" | "symlink" | "special";
+        path: string;
+        /** The path that a renamed file leaves. */
+        from: string | null;
+      }>;
+      state: null;
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Put a file or a tree from a snapshot back, and list what could not be restored. */
+  'snapshot-restore': {
+    request: {
+      name: string;
+      /** The names from the root of the pool to what is restored. */
+      path: ReadonlyArray<string>;
+      /** The names of the path that it gets. */
+      to: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+      /** Restores permissions even if they grant more than the present ones. */
+      oldPermissions?: boolean;
+      /** The items also name what was left out on purpose. */
+      omissions?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        path: string;
+        reason: string;
+        kind: "permissions" | "s3-acl" | "lock" | "bucket" | "bucket-setting" | "version" | "quota" | "storage-class" | "not-in-snapshot";
+      } | {
+        path: string;
+        reason: string;
+      }>;
+      state: {
+        files: number;
+        bytes: number;
+        unchanged: number;
+        failed: number;
+        versions: number;
+        omitted: number;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Delete a snapshot, and free the space that only it holds. */
+  'snapshot-delete': {
+    request: {
+      name: string;
+    };
+    answer: {
+      items: ReadonlyArray<unknown>;
+      state: {
+        /** The snapshot is gone, and its data is being freed. */
+        deleted: boolean;
+        done_bytes: number;
+        /** Null if it could not be counted. */
+        total_bytes: number | null;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Fetch the next page of a list, a diff, a restore or a deletion. */
+  'snapshot-more': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<unknown>;
+      state: unknown;
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Prevent the deletion of a snapshot until a given time. */
+  'snapshot-hold': {
+    request: {
+      name: string;
+      /** Seconds since 1970. A hold can never be shortened. */
+      until: number;
+    };
+    answer: {
+      name: string;
+      created_at: number;
+      /** Null unless a hold is in force. */
+      held_until: number | null;
+      /** The schedule took it, and may delete it. */
+      scheduled: boolean;
+    };
+  };
+  /** Change the given counts of the snapshot schedule, and report it. */
+  'snapshot-schedule': {
+    request: {
+      counts?: {
+        hourly?: number;
+        daily?: number;
+        weekly?: number;
+        monthly?: number;
+        yearly?: number;
+      };
+    };
+    answer: {
+      /** How many periods of each kind keep a snapshot. */
+      schedule: {
+        hourly: number;
+        daily: number;
+        weekly: number;
+        monthly: number;
+        yearly: number;
+      };
+      /** Why the schedule's last round failed. */
+      failure: string | null;
+    };
+  };
+  /** Create an S3 user. */
+  'user-create': {
+    request: {
+      name: string;
+      /** Attaches or detaches the policy "admin". */
+      admin?: boolean;
+      /** These are added to those that the user has. */
+      policies?: ReadonlyArray<string>;
+      /** These are added to those that the user is in. */
+      groups?: ReadonlyArray<string>;
+      /** The owner of the files that are stored through S3. */
+      uid?: number;
+      gid?: number;
+      /** Allows a deleted user's name, with the access that ACLs and policies give it. */
+      reuseName?: boolean;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      user: string;
+      arn: string;
+      disabled: boolean;
+      uid: number;
+      gid: number;
+      policies: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      keys: ReadonlyArray<{
+        access_key: string;
+        user: string;
+        /** The policy "admin" is attached to the user, or to one of the user's groups. */
+        admin: boolean;
+        uid: number;
+        gid: number;
+        created_at: number;
+        expires_at: number | null;
+        /** Only an active key is accepted. */
+        state: "active" | "disabled" | "expired" | "user-disabled";
+      }>;
+      /** The roles that trust the user, or one of the user's groups. */
+      roles: ReadonlyArray<string>;
+      /** The buckets that the user owns. */
+      buckets: ReadonlyArray<string>;
+    };
+  };
+  /** List the S3 users. */
+  'user-list': {
+    request: {
+      /** The `next` of the previous page. The default is "". */
+      after?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        missing_groups: ReadonlyArray<string>;
+        missing_policies: ReadonlyArray<string>;
+        user: string;
+        arn: string;
+        disabled: boolean;
+        uid: number;
+        gid: number;
+        policies: ReadonlyArray<string>;
+        groups: ReadonlyArray<string>;
+      }>;
+      /** The value of `after` for the next page, or null. */
+      next: string | null;
+    };
+  };
+  /** Show a user's policies, groups, keys, roles and buckets. */
+  'user-show': {
+    request: {
+      name: string;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      user: string;
+      arn: string;
+      disabled: boolean;
+      uid: number;
+      gid: number;
+      policies: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      keys: ReadonlyArray<{
+        access_key: string;
+        user: string;
+        /** The policy "admin" is attached to the user, or to one of the user's groups. */
+        admin: boolean;
+        uid: number;
+        gid: number;
+        created_at: number;
+        expires_at: number | null;
+        /** Only an active key is accepted. */
+        state: "active" | "disabled" | "expired" | "user-disabled";
+      }>;
+      /** The roles that trust the user, or one of the user's groups. */
+      roles: ReadonlyArray<string>;
+      /** The buckets that the user owns. */
+      buckets: ReadonlyArray<string>;
+    };
+  };
+  /** Change a user; omitted fields keep their values. */
+  'user-set': {
+    request: {
+      name: string;
+      /** Attaches or detaches the policy "admin". */
+      admin?: boolean;
+      /** These are added to those that the user has. */
+      policies?: ReadonlyArray<string>;
+      /** These are added to those that the user is in. */
+      groups?: ReadonlyArray<string>;
+      /** The owner of the files that are stored through S3. */
+      uid?: number;
+      gid?: number;
+      disabled?: boolean;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      user: string;
+      arn: string;
+      disabled: boolean;
+      uid: number;
+      gid: number;
+      policies: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      keys: ReadonlyArray<{
+        access_key: string;
+        user: string;
+        /** The policy "admin" is attached to the user, or to one of the user's groups. */
+        admin: boolean;
+        uid: number;
+        gid: number;
+        created_at: number;
+        expires_at: number | null;
+        /** Only an active key is accepted. */
+        state: "active" | "disabled" | "expired" | "user-disabled";
+      }>;
+      /** The roles that trust the user, or one of the user's groups. */
+      roles: ReadonlyArray<string>;
+      /** The buckets that the user owns. */
+      buckets: ReadonlyArray<string>;
+    };
+  };
+  /** Delete a user and its keys. */
+  'user-delete': {
+    request: {
+      name: string;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      user: string;
+      arn: string;
+      disabled: boolean;
+      uid: number;
+      gid: number;
+      policies: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      keys: ReadonlyArray<{
+        access_key: string;
+        user: string;
+        /** The policy "admin" is attached to the user, or to one of the user's groups. */
+        admin: boolean;
+        uid: number;
+        gid: number;
+        created_at: number;
+        expires_at: number | null;
+        /** Only an active key is accepted. */
+        state: "active" | "disabled" | "expired" | "user-disabled";
+      }>;
+      /** The roles that trust the user, or one of the user's groups. */
+      roles: ReadonlyArray<string>;
+      /** The buckets that the user owns. */
+      buckets: ReadonlyArray<string>;
+    };
+  };
+  /** Create a group of S3 users. */
+  'group-create': {
+    request: {
+      name: string;
+      policies?: ReadonlyArray<string>;
+      users?: ReadonlyArray<string>;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      group: string;
+      policies: ReadonlyArray<string>;
+      member_count: number;
+      members: ReadonlyArray<string>;
+      /** The roles that trust the group. */
+      roles: ReadonlyArray<string>;
+    };
+  };
+  /** List the groups. */
+  'group-list': {
+    request: {
+      /** The `next` of the previous page. The default is "". */
+      after?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        missing_groups: ReadonlyArray<string>;
+        missing_policies: ReadonlyArray<string>;
+        group: string;
+        policies: ReadonlyArray<string>;
+        member_count: number;
+      }>;
+      /** The value of `after` for the next page, or null. */
+      next: string | null;
+    };
+  };
+  /** Show a group's policies, members and roles. */
+  'group-show': {
+    request: {
+      name: string;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      group: string;
+      policies: ReadonlyArray<string>;
+      member_count: number;
+      members: ReadonlyArray<string>;
+      /** The roles that trust the group. */
+      roles: ReadonlyArray<string>;
+    };
+  };
+  /** Add users to a group. */
+  'group-add': {
+    request: {
+      name: string;
+      users?: ReadonlyArray<string>;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      group: string;
+      policies: ReadonlyArray<string>;
+      member_count: number;
+      members: ReadonlyArray<string>;
+      /** The roles that trust the group. */
+      roles: ReadonlyArray<string>;
+    };
+  };
+  /** Remove users from a group. */
+  'group-remove': {
+    request: {
+      name: string;
+      users?: ReadonlyArray<string>;
+    };
+    answer: {
+      removed: ReadonlyArray<string>;
+    };
+  };
+  /** Delete a group that has no members, and that no role trusts. */
+  'group-delete': {
+    request: {
+      name: string;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      group: string;
+      policies: ReadonlyArray<string>;
+      member_count: number;
+      members: ReadonlyArray<string>;
+      /** The roles that trust the group. */
+      roles: ReadonlyArray<string>;
+    };
+  };
+  /** Create a role. */
+  'role-create': {
+    request: {
+      name: string;
+      policies?: ReadonlyArray<string>;
+      trustUsers?: ReadonlyArray<string>;
+      trustGroups?: ReadonlyArray<string>;
+      sessionSecondsMax?: number;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      role: string;
+      arn: string;
+      policies: ReadonlyArray<string>;
+      trusted_users: ReadonlyArray<string>;
+      trusted_groups: ReadonlyArray<string>;
+      max_session_seconds: number;
+      created_at: number;
+    };
+  };
+  /** List the roles. */
+  'role-list': {
+    request: {
+      /** The `next` of the previous page. The default is "". */
+      after?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        missing_groups: ReadonlyArray<string>;
+        missing_policies: ReadonlyArray<string>;
+        role: string;
+        arn: string;
+        policies: ReadonlyArray<string>;
+        trusted_users: ReadonlyArray<string>;
+        trusted_groups: ReadonlyArray<string>;
+        max_session_seconds: number;
+        created_at: number;
+      }>;
+      /** The value of `after` for the next page, or null. */
+      next: string | null;
+    };
+  };
+  /** Show a role's ARN, policies and trusted users. */
+  'role-show': {
+    request: {
+      name: string;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      role: string;
+      arn: string;
+      policies: ReadonlyArray<string>;
+      trusted_users: ReadonlyArray<string>;
+      trusted_groups: ReadonlyArray<string>;
+      max_session_seconds: number;
+      created_at: number;
+    };
+  };
+  /** Change a role; the lists are added to those that it has. */
+  'role-set': {
+    request: {
+      name: string;
+      policies?: ReadonlyArray<string>;
+      trustUsers?: ReadonlyArray<string>;
+      trustGroups?: ReadonlyArray<string>;
+      sessionSecondsMax?: number;
+      untrustUsers?: ReadonlyArray<string>;
+      untrustGroups?: ReadonlyArray<string>;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      role: string;
+      arn: string;
+      policies: ReadonlyArray<string>;
+      trusted_users: ReadonlyArray<string>;
+      trusted_groups: ReadonlyArray<string>;
+      max_session_seconds: number;
+      created_at: number;
+    };
+  };
+  /** Delete a role, and end its sessions. */
+  'role-delete': {
+    request: {
+      name: string;
+    };
+    answer: {
+      missing_groups: ReadonlyArray<string>;
+      missing_policies: ReadonlyArray<string>;
+      role: string;
+      arn: string;
+      policies: ReadonlyArray<string>;
+      trusted_users: ReadonlyArray<string>;
+      trusted_groups: ReadonlyArray<string>;
+      max_session_seconds: number;
+      created_at: number;
+    };
+  };
+  /** Store an identity policy. */
+  'policy-create': {
+    request: {
+      name: string;
+      /** The JSON text, in the language of AWS IAM. */
+      document: string;
+      replace?: boolean;
+    };
+    answer: {
+      policy: string;
+      built_in: boolean;
+      /** The number of users, groups and roles that it is attached to. */
+      attachment_count: number;
+      users: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      roles: ReadonlyArray<string>;
+      /** The JSON text. */
+      document: string;
+    };
+  };
+  /** List the built-in and the stored policies. */
+  'policy-list': {
+    request: {
+      /** The `next` of the previous page. The default is "". */
+      after?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        policy: string;
+        built_in: boolean;
+        /** The number of users, groups and roles that it is attached to. */
+        attachment_count: number;
+      }>;
+      /** The value of `after` for the next page, or null. */
+      next: string | null;
+    };
+  };
+  /** Show a policy's document, and what it is attached to. */
+  'policy-show': {
+    request: {
+      name: string;
+    };
+    answer: {
+      policy: string;
+      built_in: boolean;
+      /** The number of users, groups and roles that it is attached to. */
+      attachment_count: number;
+      users: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      roles: ReadonlyArray<string>;
+      /** The JSON text. */
+      document: string;
+    };
+  };
+  /** Attach policies to users, groups or roles. */
+  'policy-attach': {
+    request: {
+      policies: ReadonlyArray<string>;
+      users?: ReadonlyArray<string>;
+      groups?: ReadonlyArray<string>;
+      roles?: ReadonlyArray<string>;
+    };
+    answer: {
+      users: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      roles: ReadonlyArray<string>;
+      policies: ReadonlyArray<string>;
+    };
+  };
+  /** Detach policies from users, groups or roles. */
+  'policy-detach': {
+    request: {
+      policies: ReadonlyArray<string>;
+      users?: ReadonlyArray<string>;
+      groups?: ReadonlyArray<string>;
+      roles?: ReadonlyArray<string>;
+    };
+    answer: {
+      users: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      roles: ReadonlyArray<string>;
+      policies: ReadonlyArray<string>;
+    };
+  };
+  /** Delete a stored policy that is not attached. */
+  'policy-delete': {
+    request: {
+      name: string;
+    };
+    answer: {
+      policy: string;
+      built_in: boolean;
+      /** The number of users, groups and roles that it is attached to. */
+      attachment_count: number;
+      users: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      roles: ReadonlyArray<string>;
+      /** The JSON text. */
+      document: string;
+    };
+  };
+  /** Create an access key, and its user if that is new. */
+  'key-create': {
+    request: {
+      user: string;
+      /** Attaches or detaches the policy "admin". */
+      admin?: boolean;
+      /** These are added to those that the user has. */
+      policies?: ReadonlyArray<string>;
+      /** These are added to those that the user is in. */
+      groups?: ReadonlyArray<string>;
+      /** The owner of the files that are stored through S3. */
+      uid?: number;
+      gid?: number;
+      /** Allows a deleted user's name, with the access that ACLs and policies give it. */
+      reuseName?: boolean;
+      /** When the new key expires, in seconds since 1970. */
+      expires?: number;
+    };
+    answer: {
+      access_key: string;
+      user: string;
+      /** The policy "admin" is attached to the user, or to one of the user's groups. */
+      admin: boolean;
+      uid: number;
+      gid: number;
+      created_at: number;
+      expires_at: number | null;
+      /** Only an active key is accepted. */
+      state: "active" | "disabled" | "expired" | "user-disabled";
+      secret_key: string;
+      /** Those of the user. */
+      policies: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+    };
+  };
+  /** List the access keys, without their secrets. */
+  'key-list': {
+    request: {
+      /** The `next` of the previous page. The default is "". */
+      after?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        access_key: string;
+        user: string;
+        /** The policy "admin" is attached to the user, or to one of the user's groups. */
+        admin: boolean;
+        uid: number;
+        gid: number;
+        created_at: number;
+        expires_at: number | null;
+        /** Only an active key is accepted. */
+        state: "active" | "disabled" | "expired" | "user-disabled";
+      }>;
+      /** The value of `after` for the next page, or null. */
+      next: string | null;
+    };
+  };
+  /** Disable or enable an access key. */
+  'key-set': {
+    request: {
+      id: string;
+      disabled: boolean;
+    };
+    answer: {
+      access_key: string;
+      user: string;
+      /** The policy "admin" is attached to the user, or to one of the user's groups. */
+      admin: boolean;
+      uid: number;
+      gid: number;
+      created_at: number;
+      expires_at: number | null;
+      /** Only an active key is accepted. */
+      state: "active" | "disabled" | "expired" | "user-disabled";
+    };
+  };
+  /** Create a new key for the same user, and let the old one expire. */
+  'key-rotate': {
+    request: {
+      id: string;
+      /** How long the old key still works. */
+      graceSeconds: number;
+      /** When the new key expires, in seconds since 1970. */
+      expires?: number;
+    };
+    answer: {
+      access_key: string;
+      user: string;
+      /** The policy "admin" is attached to the user, or to one of the user's groups. */
+      admin: boolean;
+      uid: number;
+      gid: number;
+      created_at: number;
+      expires_at: number | null;
+      /** Only an active key is accepted. */
+      state: "active" | "disabled" | "expired" | "user-disabled";
+      secret_key: string;
+      /** Those of the user. */
+      policies: ReadonlyArray<string>;
+      groups: ReadonlyArray<string>;
+      old_key: {
+        access_key: string;
+        user: string;
+        /** The policy "admin" is attached to the user, or to one of the user's groups. */
+        admin: boolean;
+        uid: number;
+        gid: number;
+        created_at: number;
+        expires_at: number | null;
+        /** Only an active key is accepted. */
+        state: "active" | "disabled" | "expired" | "user-disabled";
+      };
+    };
+  };
+  /** Revoke an access key. */
+  'key-delete': {
+    request: {
+      id: string;
+    };
+    answer: {
+      access_key: string;
+      user: string;
+      /** The policy "admin" is attached to the user, or to one of the user's groups. */
+      admin: boolean;
+      uid: number;
+      gid: number;
+      created_at: number;
+      expires_at: number | null;
+      /** Only an active key is accepted. */
+      state: "active" | "disabled" | "expired" | "user-disabled";
+    };
+  };
+  /** Presign a URL from which an object can be downloaded. */
+  'share': {
+    request: {
+      bucket: string;
+      key: string;
+      /** How long the URL works. */
+      seconds: number;
+      /** The user whose key signs. The default is the bucket's owner. */
+      user?: string;
+      accessKey?: string;
+      /** The address at which others reach the S3 server. */
+      endpoint?: string;
+    };
+    answer: {
+      url: string;
+      bucket: string;
+      key: string;
+      /** The signer. */
+      user: string;
+      access_key: string;
+      /** When the URL stops working, in seconds since 1970. It is earlier than was asked for if the key expires first. */
+      expires_at: number;
+      warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Find the bucket and key of the inode `file`, which is called `name` in the directory `ino`. */
+  'share-locate': {
+    request: {
+      ino: number;
+      name: string;
+      file: number;
+    };
+    answer: {
+      bucket: string;
+      /** It is empty for the bucket's own directory. */
+      key: string;
+    };
+  };
+  /** Say whether an S3 request would be allowed, and by which statement. */
+  'policy-test': {
+    request: {
+      /** Without `user` and `role`, the caller is anonymous. */
+      user?: string;
+      role?: string;
+      sessionName?: string;
+      sessionPolicy?: string;
+      resource?: string;
+      versionId?: string;
+      sourceIp?: string;
+      action: string;
+      /** The default is false. */
+      tls?: boolean;
+      /** Pairs of a condition key and a value. The default is []. */
+      context?: ReadonlyArray<ReadonlyArray<string>>;
+    };
+    answer: {
+      allowed: boolean;
+      action: string;
+      /** An ARN. */
+      resource: string;
+      reason: string;
+      /** Such as "identity policy", "bucket policy", "object ACL" or "default". */
+      decided_by: string;
+      /** The name of the identity policy that decided. */
+      policy: string | null;
+      statement: {
+        number: number;
+        sid: string | null;
+        text: string;
+      } | null;
+      notes: ReadonlyArray<string>;
+    };
+  };
+  /** Create a bucket, or publish an existing directory as one. */
+  'bucket-create': {
+    request: {
+      name: string;
+      /** An existing directory to publish: its path from the root, or its inode. */
+      directory?: string | number;
+      owner?: string;
+      /** The owner of the files that are stored through S3. */
+      uid?: number;
+      gid?: number;
+      versioning?: {
+        state?: "enabled" | "suspended";
+        /** Enables Object Lock, which cannot be undone. */
+        objectLock?: true;
+        defaultRetention?: {
+          mode: "governance" | "compliance";
+          count: number;
+          unit: "days" | "years";
+        } | null;
+        /** The users who may weaken locks. */
+        bypass?: "admins" | "owner";
+      };
+    };
+    answer: {
+      bucket: string;
+      /** It is present in a cluster. */
+      partition?: number;
+      /** The directory's path from the root of the pool, or null if the index is damaged. */
+      path: string | null;
+      /** Null if the bucket belongs to no user. */
+      owner: string | null;
+      /** The bucket was created for an existing directory. */
+      published: boolean;
+      /** The owner of new files. Null if they belong to the user who stores them. */
+      uid: number | null;
+      gid: number | null;
+      created_at: number;
+      /** Null if versioning was never enabled. */
+      versioning: "enabled" | "suspended" | null;
+      object_lock: {
+        default_retention: {
+          mode: "governance" | "compliance";
+          days: number | null;
+          years: number | null;
+        } | null;
+        bypass: "admins" | "owner";
+      } | null;
+      public: "yes" | "objects" | "no";
+    };
+  };
+  /** List the buckets. */
+  'bucket-list': {
+    request: {
+      /** The `next` of the previous page. The default is "". */
+      after?: string;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        bucket: string;
+        /** It is present in a cluster. */
+        partition?: number;
+        /** The directory's path from the root of the pool, or null if the index is damaged. */
+        path: string | null;
+        /** Null if the bucket belongs to no user. */
+        owner: string | null;
+        /** The bucket was created for an existing directory. */
+        published: boolean;
+        /** The owner of new files. Null if they belong to the user who stores them. */
+        uid: number | null;
+        gid: number | null;
+        created_at: number;
+        /** Null if versioning was never enabled. */
+        versioning: "enabled" | "suspended" | null;
+        object_lock: {
+          default_retention: {
+            mode: "governance" | "compliance";
+            days: number | null;
+            years: number | null;
+          } | null;
+          bypass: "admins" | "owner";
+        } | null;
+        public: "yes" | "objects" | "no";
+      }>;
+      /** The value of `after` for the next page, or null. */
+      next: string | null;
+    };
+  };
+  /** Show a bucket's policy, ACL, ownership, Block Public Access and uploads. */
+  'bucket-show': {
+    request: {
+      name: string;
+    };
+    answer: {
+      bucket: string;
+      /** It is present in a cluster. */
+      partition?: number;
+      /** The directory's path from the root of the pool, or null if the index is damaged. */
+      path: string | null;
+      /** Null if the bucket belongs to no user. */
+      owner: string | null;
+      /** The bucket was created for an existing directory. */
+      published: boolean;
+      /** The owner of new files. Null if they belong to the user who stores them. */
+      uid: number | null;
+      gid: number | null;
+      created_at: number;
+      /** Null if versioning was never enabled. */
+      versioning: "enabled" | "suspended" | null;
+      object_lock: {
+        default_retention: {
+          mode: "governance" | "compliance";
+          days: number | null;
+          years: number | null;
+        } | null;
+        bypass: "admins" | "owner";
+      } | null;
+      public: "yes" | "objects" | "no";
+      /** The document. */
+      policy: string | null;
+      /** If the policy cannot be parsed, every request to the bucket is refused. */
+      policy_unreadable: boolean;
+      acl: ReadonlyArray<{
+        grantee: string;
+        permission: string;
+      }>;
+      ownership: string | null;
+      /** The Block Public Access settings that are on, for the bucket or for the server. */
+      public_access_blocks: ReadonlyArray<string>;
+      uploads?: {
+        count: number;
+        bytes: number;
+        /** When the oldest was started, or null if there is none. */
+        oldest_at: number | null;
+      };
+    };
+  };
+  /** Change a bucket; omitted fields keep their values. */
+  'bucket-set': {
+    request: {
+      name: string;
+      /** Null leaves the bucket without an owner. */
+      owner?: string | null;
+      /** The JSON text. Null removes the policy. */
+      policy?: string | null;
+      /** Switches all of Block Public Access on or off. True also removes the ACL. */
+      private?: boolean;
+      versioning?: {
+        state?: "enabled" | "suspended";
+        /** Enables Object Lock, which cannot be undone. */
+        objectLock?: true;
+        defaultRetention?: {
+          mode: "governance" | "compliance";
+          count: number;
+          unit: "days" | "years";
+        } | null;
+        /** The users who may weaken locks. */
+        bypass?: "admins" | "owner";
+      };
+    };
+    answer: {
+      bucket: string;
+      /** It is present in a cluster. */
+      partition?: number;
+      /** The directory's path from the root of the pool, or null if the index is damaged. */
+      path: string | null;
+      /** Null if the bucket belongs to no user. */
+      owner: string | null;
+      /** The bucket was created for an existing directory. */
+      published: boolean;
+      /** The owner of new files. Null if they belong to the user who stores them. */
+      uid: number | null;
+      gid: number | null;
+      created_at: number;
+      /** Null if versioning was never enabled. */
+      versioning: "enabled" | "suspended" | null;
+      object_lock: {
+        default_retention: {
+          mode: "governance" | "compliance";
+          days: number | null;
+          years: number | null;
+        } | null;
+        bypass: "admins" | "owner";
+      } | null;
+      public: "yes" | "objects" | "no";
+    };
+  };
+  /** Remove a bucket; no file is deleted. */
+  'bucket-delete': {
+    request: {
+      name: string;
+      /** Keeps the directory, which then need not be empty. The default is false. */
+      keepFiles?: boolean;
+    };
+    answer: {
+      bucket: string;
+      /** It is present in a cluster. */
+      partition?: number;
+      /** The directory's path from the root of the pool, or null if the index is damaged. */
+      path: string | null;
+      /** Null if the bucket belongs to no user. */
+      owner: string | null;
+      /** The bucket was created for an existing directory. */
+      published: boolean;
+      /** The owner of new files. Null if they belong to the user who stores them. */
+      uid: number | null;
+      gid: number | null;
+      created_at: number;
+      /** Null if versioning was never enabled. */
+      versioning: "enabled" | "suspended" | null;
+      object_lock: {
+        default_retention: {
+          mode: "governance" | "compliance";
+          days: number | null;
+          years: number | null;
+        } | null;
+        bypass: "admins" | "owner";
+      } | null;
+      public: "yes" | "objects" | "no";
+    };
+  };
+  /** Find the bucket and key of the path `rest` below the directory `ino`; the path need not exist. */
+  'version-locate': {
+    request: {
+      /** The default is 1. */
+      ino?: number;
+      rest: string;
+    };
+    answer: {
+      bucket: string;
+      /** It is empty for the bucket's own directory. */
+      key: string;
+    };
+  };
+  /** List the versions of a key. */
+  'version-list': {
+    request: {
+      bucket: string;
+      key: string;
+      /** Lists the versions of all keys that begin with `key`. The default is false. */
+      below?: boolean;
+      /** The last item so far. Its key is in base64, because it may contain a NUL. */
+      after?: {
+        key: string;
+        id: string;
+      };
+    };
+    answer: {
+      items: ReadonlyArray<{
+        key: string;
+        id: string;
+        latest: boolean;
+        delete_marker: boolean;
+        modified_at: number;
+        /** Both are null for a delete marker. */
+        size: number | null;
+        etag: string | null;
+        retention: {
+          mode: "governance" | "compliance";
+          until: number;
+        } | null;
+        legal_hold: boolean;
+      }>;
+    };
+  };
+  /** Read a piece of a version, from the offset `from`. */
+  'version-read': {
+    request: {
+      bucket: string;
+      key: string;
+      id: string;
+      /** The default is 0. */
+      from?: number;
+    };
+    answer: {
+      size: number;
+      etag: string;
+      modified: {
+        seconds: number;
+        nanoseconds: number;
+      };
+      /** In base64. */
+      data: string;
+    };
+  };
+  /** Make a copy of a version the current one. */
+  'version-restore': {
+    request: {
+      bucket: string;
+      key: string;
+      id: string;
+    };
+    answer: {
+      key: string;
+      id: string;
+      latest: boolean;
+      delete_marker: boolean;
+      modified_at: number;
+      /** Both are null for a delete marker. */
+      size: number | null;
+      etag: string | null;
+      retention: {
+        mode: "governance" | "compliance";
+        until: number;
+      } | null;
+      legal_hold: boolean;
+    };
+  };
+  /** Delete a version or a delete marker permanently. */
+  'version-delete': {
+    request: {
+      bucket: string;
+      key: string;
+      id: string;
+      /** The default is false. */
+      bypassGovernance?: boolean;
+    };
+    answer: Record<string, never>;
+  };
+  /** List the buckets that have lifecycle rules. */
+  'lifecycle-list': {
+    request: {
+      /** Also lists those whose uploads can expire. */
+      withUploads?: boolean;
+    };
+    answer: ReadonlyArray<string>;
+  };
+  /** Show the lifecycle rules of a bucket. */
+  'lifecycle-show': {
+    request: {
+      bucket: string;
+    };
+    answer: {
+      bucket: string;
+      rules: ReadonlyArray<{
+        /** The default is "". */
+        ID?: string;
+        Status: "Enabled" | "Disabled";
+        Prefix?: string;
+        Filter?: {
+          Prefix?: string;
+          ObjectSizeGreaterThan?: number;
+          ObjectSizeLessThan?: number;
+          Tag?: {
+            Key: string;
+            Value: string;
+          };
+          And?: {
+            Prefix?: string;
+            ObjectSizeGreaterThan?: number;
+            ObjectSizeLessThan?: number;
+            Tags?: ReadonlyArray<{
+              Key: string;
+              Value: string;
+            }>;
+          };
+        };
+        Expiration?: {
+          Days?: number;
+          Date?: string;
+          ExpiredObjectDeleteMarker?: boolean;
+        };
+        Transitions?: ReadonlyArray<{
+          Days?: number;
+          Date?: string;
+          StorageClass: string;
+        }>;
+        NoncurrentVersionExpiration?: {
+          NoncurrentDays?: number;
+          NewerNoncurrentVersions?: number;
+        };
+        NoncurrentVersionTransitions?: ReadonlyArray<{
+          NoncurrentDays?: number;
+          NewerNoncurrentVersions?: number;
+          StorageClass: string;
+        }>;
+        AbortIncompleteMultipartUpload?: {
+          DaysAfterInitiation?: number;
+        };
+      }>;
+      last_pass: {
+        examined: number;
+        /** Current versions that were deleted, noncurrent ones and delete markers that were removed. */
+        expired: number;
+        removed: number;
+        removed_markers: number;
+        transitioned: number;
+        aborted: number;
+        failed: number;
+        ended_at: number;
+      } | null;
+    };
+  };
+  /** Store `document`, or remove the rule `remove`; with neither, remove all rules. */
+  'lifecycle-set': {
+    request: {
+      bucket: string;
+      /** The rules, as the JSON text that the AWS CLI takes. */
+      document?: string;
+      /** The rules replace those with their IDs, and the others stay. */
+      merge?: boolean;
+      remove?: string;
+    };
+    answer: {
+      bucket: string;
+      rules: ReadonlyArray<{
+        /** The default is "". */
+        ID?: string;
+        Status: "Enabled" | "Disabled";
+        Prefix?: string;
+        Filter?: {
+          Prefix?: string;
+          ObjectSizeGreaterThan?: number;
+          ObjectSizeLessThan?: number;
+          Tag?: {
+            Key: string;
+            Value: string;
+          };
+          And?: {
+            Prefix?: string;
+            ObjectSizeGreaterThan?: number;
+            ObjectSizeLessThan?: number;
+            Tags?: ReadonlyArray<{
+              Key: string;
+              Value: string;
+            }>;
+          };
+        };
+        Expiration?: {
+          Days?: number;
+          Date?: string;
+          ExpiredObjectDeleteMarker?: boolean;
+        };
+        Transitions?: ReadonlyArray<{
+          Days?: number;
+          Date?: string;
+          StorageClass: string;
+        }>;
+        NoncurrentVersionExpiration?: {
+          NoncurrentDays?: number;
+          NewerNoncurrentVersions?: number;
+        };
+        NoncurrentVersionTransitions?: ReadonlyArray<{
+          NoncurrentDays?: number;
+          NewerNoncurrentVersions?: number;
+          StorageClass: string;
+        }>;
+        AbortIncompleteMultipartUpload?: {
+          DaysAfterInitiation?: number;
+        };
+      }>;
+      last_pass: {
+        examined: number;
+        /** Current versions that were deleted, noncurrent ones and delete markers that were removed. */
+        expired: number;
+        removed: number;
+        removed_markers: number;
+        transitioned: number;
+        aborted: number;
+        failed: number;
+        ended_at: number;
+      } | null;
+    };
+  };
+  /** Apply the lifecycle rules of a bucket now. */
+  'lifecycle-run': {
+    request: {
+      bucket: string;
+      /** Changes nothing, and may try other rules or another time. */
+      dryRun?: {
+        /** The rules, as the JSON text that the AWS CLI takes. */
+        document?: string;
+        /** The rules replace those with their IDs, and the others stay. */
+        merge?: boolean;
+        atMs?: number;
+      };
+    };
+    answer: {
+      actions: ReadonlyArray<{
+        bucket: string;
+        action: "expire" | "remove" | "remove-marker" | "transition" | "abort";
+        key: string;
+        /** The id of the version or upload. */
+        id: string | null;
+        size: number;
+        rule: string;
+        storage_class: string | null;
+        error: string | null;
+      }>;
+      examined: number;
+      next?: {
+        prefix: number;
+        key: string;
+        id?: number;
+        noncurrent: number;
+      };
+      done: boolean;
+    };
+  };
+  /** Take the next step of lifecycle-run. */
+  'lifecycle-step': {
+    request: {
+      bucket: string;
+      /** Changes nothing, and may try other rules or another time. */
+      dryRun?: {
+        /** The rules, as the JSON text that the AWS CLI takes. */
+        document?: string;
+        /** The rules replace those with their IDs, and the others stay. */
+        merge?: boolean;
+        atMs?: number;
+      };
+      next: {
+        prefix: number;
+        key: string;
+        id?: number;
+        noncurrent: number;
+      };
+    };
+    answer: {
+      actions: ReadonlyArray<{
+        bucket: string;
+        action: "expire" | "remove" | "remove-marker" | "transition" | "abort";
+        key: string;
+        /** The id of the version or upload. */
+        id: string | null;
+        size: number;
+        rule: string;
+        storage_class: string | null;
+        error: string | null;
+      }>;
+      examined: number;
+      next?: {
+        prefix: number;
+        key: string;
+        id?: number;
+        noncurrent: number;
+      };
+      done: boolean;
+    };
+  };
+  /** List the unfinished multipart uploads of a bucket. */
+  'upload-list': {
+    request: {
+      bucket: string;
+      /** The default is "". */
+      prefix?: string;
+      /** The `next` of the previous page. */
+      from?: {
+        key: string;
+        id?: number;
+      };
+    };
+    answer: {
+      items: ReadonlyArray<{
+        bucket: string;
+        key: string;
+        id: string;
+        /** The user who started it, or null for an anonymous request. */
+        initiator: string | null;
+        started_at: number;
+        /** When it was started or last received a part. While a part is arriving, that is now. */
+        active_at: number;
+        parts: number;
+        bytes: number;
+      }>;
+      next: {
+        key: string;
+        id?: number;
+      } | null;
+    };
+  };
+  /** Abort a multipart upload, and free its parts. */
+  'upload-abort': {
+    request: {
+      bucket: string;
+      key: string;
+      id: string;
+      /** An upload that was active within this time stays. */
+      idleMs?: number;
+    };
+    answer: {
+      bucket: string;
+      key: string;
+      id: string;
+      /** The user who started it, or null for an anonymous request. */
+      initiator: string | null;
+      started_at: number;
+      /** When it was started or last received a part. While a part is arriving, that is now. */
+      active_at: number;
+      parts: number;
+      bytes: number;
+    };
+  };
+  /** Show the key slots in force. */
+  'encryption-slots': {
+    request: Record<string, never>;
+    answer: {
+      epoch: number;
+      version: number;
+      lastNumber: number;
+      slots: ReadonlyArray<{
+        number: number;
+        kind: "passphrase" | "key-file" | "recovery";
+        created: string;
+        argon2id?: {
+          memoryKiB: number;
+          passes: number;
+          lanes: number;
+        };
+        salt: string;
+        wrapped: string;
+      }>;
+      mac: string;
+    };
+  };
+  /** Replace the key slots, with a proof that the caller has the master key. */
+  'encryption-change': {
+    request: {
+      /** It is for the audit log. */
+      action: "add-key" | "remove-key" | "change-passphrase" | "replace-recovery-key";
+      base: string;
+      lastNumber: number;
+      slots: ReadonlyArray<{
+        number: number;
+        kind: "passphrase" | "key-file" | "recovery";
+        created: string;
+        argon2id?: {
+          memoryKiB: number;
+          passes: number;
+          lanes: number;
+        };
+        salt: string;
+        wrapped: string;
+      }>;
+      proof: string;
+    };
+    answer: {
+      added_slots: ReadonlyArray<number>;
+      removed_slots: ReadonlyArray<number>;
+      /** The directories of the members that did not get the change. */
+      outdated_disks: ReadonlyArray<string>;
+    };
+  };
+  /** Create a token for this API; whoever may do that can obtain every other right. */
+  'token-create': {
+    request: {
+      name: string;
+      /** Names of operations, or their beginnings followed by *. The default is ["*"]. */
+      scope?: ReadonlyArray<string>;
+      /** The default is false. */
+      readOnly?: boolean;
+      /** Seconds since 1970. */
+      expires?: number;
+    };
+    answer: {
+      name: string;
+      /** Names of operations, or their beginnings followed by *. */
+      scope: ReadonlyArray<string>;
+      read_only: boolean;
+      /** Seconds since 1970. */
+      created_at: number;
+      expires_at: number | null;
+      /** It is not shown again. */
+      token: string;
+    };
+  };
+  /** List the tokens, without their secrets. */
+  'token-list': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<{
+        name: string;
+        /** Names of operations, or their beginnings followed by *. */
+        scope: ReadonlyArray<string>;
+        read_only: boolean;
+        /** Seconds since 1970. */
+        created_at: number;
+        expires_at: number | null;
+      }>;
+    };
+  };
+  /** Revoke a token. */
+  'token-delete': {
+    request: {
+      name: string;
+    };
+    answer: {
+      name: string;
+      /** Names of operations, or their beginnings followed by *. */
+      scope: ReadonlyArray<string>;
+      read_only: boolean;
+      /** Seconds since 1970. */
+      created_at: number;
+      expires_at: number | null;
+    };
+  };
+}
