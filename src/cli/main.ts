@@ -1,12 +1,12 @@
 #!/usr/bin/env node
 /** The entry point of the `ostraka` command. It loads the requested verb, runs it, and turns an error into a message and an exit code. */
 import { CommanderError } from 'commander';
-import { isBug, onBug, reportIfBug } from '../base/bugs.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
 import '../base/async/limit-imports.js';
 import { mayHaveStraySockets } from '../base/async/stray-sockets.js';
+import { isBug, onBug, reportIfBug } from '../base/bugs.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
 import { ownFolders } from '../config/folders.js';
-import { buildProgram } from './program.js';
+import { runCommand } from './program.js';
 import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
 
@@ -28,14 +28,7 @@ async function main(): Promise<void> {
       process.exit(exitCodeOf(failure));
     });
   try {
-    const context = { folders: ownFolders(), output };
-    const command = await buildProgram(context, process.argv[2]);
-    command.hook('preAction', async (_, verb) => (await import('./shared/pool-arguments.js')).resolveArguments(context, verb));
-    const [verb, ...words] = process.argv.slice(2);
-    if (verb === 'encryption') {
-      const { withCommandFirst } = await import('./maintenance/encryption.js');
-      await command.parseAsync([verb, ...(await withCommandFirst(command, context.folders, words))], { from: 'user' });
-    } else await command.parseAsync();
+    await runCommand({ folders: ownFolders(), output }, process.argv.slice(2));
   } catch (error) {
     reportIfBug(error);
     // commander prints its own errors, and `crash` prints a programmer error.

@@ -2,8 +2,8 @@
 import { pathToFileURL } from 'node:url';
 import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/debian-layout.js';
 import { packageRoot } from '../base/package-root.js';
-import { HELPERS, PACKAGE_MARK } from '../cli/mounting/install-helper.js';
-import { unitNames, unitsOf, type Unit } from '../cli/mounting/service-units.js';
+import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
+import { unitNames, unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
 import { foldersOf } from '../config/folders.js';
 import { daemonCommand } from '../process/launch.js';
 import { FILES } from './program-files.js';

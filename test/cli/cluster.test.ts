@@ -1,6 +1,6 @@
 /** The cluster commands accept the usual spellings of etcd's addresses, and refuse bad input before they contact anything. */
 import t from 'tap';
-import { etcdSettingsOf, etcdWarnings } from '../../src/cli/cluster/etcd-options.js';
+import { etcdSettingsOf, etcdWarnings } from '../../src/cli/commands/cluster/etcd-options.js';
 import { TestPool } from '../support/pool.js';
 
 t.test('the addresses of etcd', (t) => {

@@ -1,8 +1,8 @@
 /** Tests how `ostraka s3 enable` parses limits and proxies, and how `ostraka status` shows them. */
 import t from 'tap';
 import * as v from 'valibot';
-import { s3Fields } from '../../src/cli/pools/s3-status.js';
-import { parseLimits, parseProxy } from '../../src/cli/s3/limits.js';
+import { s3Fields } from '../../src/cli/commands/monitoring/status.js';
+import { parseLimits, parseProxy } from '../../src/cli/commands/s3/servers.js';
 import { s3SettingsSchema } from '../../src/config/s3-settings.js';
 import { s3Report } from '../../src/monitoring/api/server-report.js';
 import { noRefusals } from '../../src/frontend/s3/api/load.js';
@@ -19,7 +19,7 @@ t.test('stored settings, and their status', async (t) => {
   const plain = { host: '127.0.0.1', port: 1, region: 'r', signatureV2: false };
   const fields = (stored: unknown, more = {}): unknown => {
     const report = s3Report(v.parse(s3SettingsSchema, stored));
-    return report && s3Fields({ ...report, ...more }).slice(1);
+    return report && Object.entries(s3Fields({ ...report, ...more })).filter(([label, text]) => label !== 's3' && text);
   };
   t.strictSame(fields(plain), []);
   const load = { connections: 2, requests: 1, refusals: { ...noRefusals(), key_rate: 7 } };

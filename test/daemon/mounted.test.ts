@@ -8,6 +8,7 @@ import { mkdir, open, readdir, readFile, rename, stat, symlink, writeFile } from
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
+import { Output } from '../../src/cli/shared/output.js';
 import { requestJob, watchJob } from '../../src/cli/shared/watch-job.js';
 import { ControlClient } from '../../src/admin/socket/control-client.js';
 import { cannotResend } from '../support/place.js';
@@ -144,7 +145,7 @@ t.test('a scrub of a disk that is back this very moment', { skip: longOnly }, as
     client.close();
   });
   await requestJob(client, 'scrub', 'start');
-  const { job } = await watchJob(client, 'scrub', { sink: { write: () => true } });
+  const { job } = await watchJob(new Output(undefined, { write: () => true }), client, 'scrub');
   t.match(job, { state: 'done', message: null, result: { disks: 6, skippedDisks: [] } });
   await pool.unmount();
 });

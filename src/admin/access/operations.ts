@@ -1,4 +1,5 @@
 /** The operations that share a file and test policies. Their code is loaded on demand, like that of the S3 server. */
+import * as v from 'valibot';
 import { integer, text } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { findObject } from '../../namespace/objects/key-lookup.js';
@@ -6,7 +7,7 @@ import { toText } from '../../namespace/objects/keys.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
 import { type Parsed, operation, ofBucket, always } from '../api/operation.js';
-import { placeInBucket, type ObjectPlace, objectPlaceSchema } from '../api/paths.js';
+import { findPlace, placeFields, placeInBucket, type ObjectPlace, objectPlaceSchema } from '../api/paths.js';
 import type { AccessContext } from './authoriser.js';
 import { shareFields, type ShareReport, shareReportSchema, policyTestFields, decisionReportSchema } from './reports.js';
 
@@ -42,12 +43,15 @@ export const accessOperations = [
   }),
   operation({
     name: 'share-locate',
-    summary: 'Find the bucket and key of the inode `file`, which is called `name` in the directory `ino`',
+    summary: 'Find the bucket and key of a path, or of the inode `file`, which is called `name` in the directory `ino`',
     access: 'console',
     changes: false,
-    request: { ino: integer(1), name: text, file: integer(1) },
+    request: { ...placeFields, name: v.optional(text), file: v.optional(integer(1)) },
     answer: objectPlaceSchema,
-    run: ({ pool }, { ino, name, file }) => locate(pool, ino, name, file),
+    async run({ pool }, request) {
+      const { ino, name } = await findPlace(pool, request);
+      return name ? locate(pool, name.parent, toText(name.name), ino) : locate(pool, ino, request.name ?? '', request.file ?? 0);
+    },
   }),
   operation({
     name: 'policy-test',

@@ -32,6 +32,7 @@ export type GroupChange = Infer<typeof groupChangeSchema>;
 export const pathClassSchema = v.object({
   class: classDescriptionSchema,
   converting: about('For a file: whether it awaits conversion. For a directory: whether anything in the pool does.', flag),
+  is_directory: v.optional(flag),
   applying: about('Some change of class has not reached all of its files yet.', flag),
   visited: about('The inodes that changes of class have visited since the pool was opened.', count),
 });
@@ -115,6 +116,7 @@ async function show(pool: Pool, ino: number): Promise<PathClass> {
   return {
     class: describeClass(pool, classes.defined.get(classOf(row))),
     converting: isDirectory(row.mode) ? await classes.hasWork() : (await queuedConversion(pool.index, ino)) !== undefined,
+    is_directory: isDirectory(row.mode),
     applying,
     visited: classes.visited,
   };

@@ -52,7 +52,9 @@ function optionValues({ argChoices, flags, long, variadic }: Option): string[] {
 
 function argumentValues(command: Command, argument: Argument): string[] {
   // The pool that `init` names does not exist yet.
-  return argument.argChoices ?? valuesOf(argument.name(), command.name() !== 'init');
+  const values = argument.argChoices ?? valuesOf(argument.name(), command.name() !== 'init');
+  // An optional pool may be left out in favour of the path that follows it.
+  return argument.name() === 'POOL' && !argument.required ? [...values, ':files'] : values;
 }
 
 function addCommand(table: Map<string, readonly string[]>, command: Command, path: string): void {

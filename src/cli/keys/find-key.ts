@@ -3,18 +3,17 @@
  * `--key-file`, a systemd credential, the key file that the definition names, and the terminal.
  */
 import { join } from 'node:path';
+import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../admin/client/unlock.js';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { newestAuthentic } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../admin/client/unlock.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
 import { KEY_NAME, takeKeyDescriptor } from '../../process/key-descriptor.js';
 import { serviceManagerOf } from '../../process/service-manager.js';
 import { storedDescriptor } from '../../process/takeover.js';
-import { credentialName } from './credential.js';
-import type { KeyContext } from './key-context.js';
+import { type KeyContext, credentialName } from './key-context.js';
 import { askPassphrase, isTyped, readKeyFile, readSecretFile } from './read-secret.js';
 
 /** How often a person may try. */

@@ -3,11 +3,13 @@ import { Buffer } from 'node:buffer';
 import { createReadStream } from 'node:fs';
 import { realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
+import type { NewSlot } from '../../base/crypto/key-slots.js';
 import { Secret } from '../../base/crypto/secret.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWord } from '../../base/printable.js';
+import type { PoolDefinition } from '../../config/pool-definition.js';
 import type { KeyContext } from './key-context.js';
 
 /** The name of a key file that means standard input. */
@@ -66,7 +68,7 @@ export async function askPassphrase({ output }: KeyContext, question: string): P
 }
 
 /** The places of a pool where a key file must not lie. */
-export interface PoolPlaces {
+interface PoolPlaces {
   /** Those of its disks and witnesses. */
   readonly directories: readonly string[];
   readonly mountpoint?: string | null;
@@ -123,4 +125,44 @@ async function askTwice(context: KeyContext, option: string): Promise<Secret> {
   const secret = await askPassphrase(context, 'New passphrase: ');
   if (secret.reveal().equals((await askPassphrase(context, 'Repeat the new passphrase: ')).reveal())) return secret;
   throw new OperatingError('EINVAL', 'the two passphrases differ', { hint: 'Nothing was changed. Run the command again.' });
+}
+
+export const REMEMBER_HELP = "store the key file's path in the pool's definition, so that later commands need no --key-file";
+
+/**
+ * Returns the absolute path of a key file that a definition is to name.
+ * @throws OperatingError EINVAL unless later commands can read it too
+ */
+export async function pathToRemember(file: string | undefined): Promise<string> {
+  const path = file === undefined || file === STANDARD_INPUT ? undefined : resolve(file);
+  // Reading a missing file reports it.
+  if (path !== undefined && !/^\/(dev\/(fd\/|stdin$)|proc\/)/.test(path) && (await stat(path).catch(ignoreFailure))?.isFile() !== false)
+    return path;
+  throw new OperatingError('EINVAL', 'only the path of a regular key file can be remembered', { hint: 'Give --key-file FILE.' });
+}
+
+export function printRecoveryKey(output: { line(text?: string): void; paragraph(text: string): void }, recoveryKey: string): void {
+  output.line();
+  output.line(`Recovery key: ${recoveryKey}`);
+  output.line();
+  output.paragraph(
+    'Write it down and keep it away from the disks. It is shown only now, and unlocks the pool like a passphrase. ' +
+      'If all keys are lost, so is the data.',
+  );
+}
+
+/** Returns the secrets for the first key slots of a new pool or cluster. */
+export async function firstSecrets(
+  context: KeyContext,
+  recoveryKey: string,
+  directories: readonly string[],
+): Promise<Omit<NewSlot, 'number'>[]> {
+  return [
+    await readNewSecret(context, context.keyFile, '--key-file', { directories }),
+    { kind: 'recovery', secret: new Secret(recoveryKey) },
+  ];
+}
+
+export function placesOf({ members, lastMountpoint }: PoolDefinition): PoolPlaces {
+  return { directories: members.map(({ directory }) => directory), mountpoint: lastMountpoint };
 }

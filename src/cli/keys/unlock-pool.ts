@@ -4,8 +4,7 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { exists } from '../../config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import { credentialName } from './credential.js';
-import type { KeyContext } from './key-context.js';
+import { type KeyContext, credentialName } from './key-context.js';
 
 async function hasCredential(pool: string): Promise<boolean> {
   const directory = process.env.CREDENTIALS_DIRECTORY ?? '';

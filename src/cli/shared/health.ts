@@ -1,16 +1,15 @@
-/** Shows the health that the daemon derived. No command judges health by itself. */
-import type { ControlClient } from '../../admin/socket/control-client.js';
-import { requestStatus } from '../../admin/client/pool-status.js';
+/** Fetches the status of pools, and shows the health that the daemon derived. No command judges health by itself. */
+import { requestStatus, poolStatus } from '../../admin/client/pool-status.js';
+import type { Client } from '../../admin/operations.js';
+import { asOperatingError, isErrno } from '../../base/errors.js';
+import { partitionName } from '../../cluster/api/partition-name.js';
+import { definedPools, readDefinition } from '../../config/pool-definition.js';
 import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
+import type { Context } from './context.js';
+import { exitCodeOf } from './exit-codes.js';
 import type { Output } from './output.js';
 
 export type HealthSummary = Pick<StatusReport, 'health' | 'problems'>;
-
-/** Probes the pool's disks and returns its health. */
-export async function requestHealth(client: ControlClient): Promise<HealthSummary> {
-  const { health, problems } = await requestStatus(client);
-  return { health, problems };
-}
 
 export function healthWord({ colours }: Output, health: PoolHealth): string {
   if (health === 'unknown') return health;
@@ -18,7 +17,48 @@ export function healthWord({ colours }: Output, health: PoolHealth): string {
 }
 
 /** Prints the problems and then the health, as the last lines of a command's output. */
-export function printHealth(output: Output, { health, problems }: HealthSummary): void {
+export function printHealth(output: Output, { health, problems }: HealthSummary): HealthSummary {
   for (const { message } of problems) output.paragraph(output.colours.yellow(message));
   output.line(`Pool health: ${healthWord(output, health)}.`);
+  return { health, problems };
+}
+
+/** Returns the status of a pool. It does not open a closed one. */
+export async function statusOf({ folders, remote }: Context, name: string): Promise<StatusReport> {
+  return remote === undefined ? poolStatus(folders, await readDefinition(folders, name)) : requestStatus(remote(name));
+}
+
+/** Probes the pool's disks and returns its health. It is unknown to a token whose scope lacks `status`. */
+export async function requestHealth(client: Client): Promise<HealthSummary> {
+  try {
+    const { health, problems } = await requestStatus(client);
+    return { health, problems };
+  } catch (error) {
+    if (!isErrno(error, 'EACCES')) throw error;
+    return { health: 'unknown', problems: [] };
+  }
+}
+
+/**
+ * Returns the status of all known pools. One that cannot be read causes a warning and does not hide the others.
+ * @param fails such a pool also sets the exit code, so that a monitor does not mistake it for a healthy one
+ */
+export async function allPools(context: Context, fails: boolean): Promise<StatusReport[]> {
+  const { folders, output, remote } = context;
+  // An endpoint serves one pool, or the partitions of one cluster.
+  const served = remote && (await requestStatus(remote(undefined)));
+  if (served !== undefined && served.cluster === undefined) return [served];
+  const { cluster } = served ?? {};
+  const partitions = cluster && Array.from({ length: cluster.partitions }, (_, number) => partitionName(cluster.name, number));
+  const reports: StatusReport[] = [];
+  for (const name of partitions ?? (await definedPools(folders)))
+    try {
+      reports.push(await statusOf(context, name));
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      output.warning(`${name}: ${error.message}${error.path === undefined ? '' : ` (${error.path})`}`);
+      if (error.hint !== undefined) output.note(`  what to do: ${error.hint}`);
+      if (fails) process.exitCode = exitCodeOf(error);
+    }
+  return reports;
 }

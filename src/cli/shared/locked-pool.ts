@@ -1,11 +1,9 @@
 /** Keeps the commands that work below the file system from removing locked files and held snapshots unnoticed. */
-import type { LocksBelow } from '../../admin/locks/operations.js';
+import type { Client } from '../../admin/operations.js';
 import { taskPages } from '../../admin/paging.js';
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import { formatMoment } from '../../base/values/moment.js';
 import type { Folders } from '../../config/folders.js';
 import { findDefinition } from '../../config/pool-definition.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
@@ -14,6 +12,7 @@ import { PlannedOutages } from '../../pool/members/planned-outages.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import { beginAction } from './audited.js';
 import type { Context } from './context.js';
+import { formatLockEnd, formatTime } from './values.js';
 import { withPool, type WithPoolOptions } from './with-pool.js';
 
 /** Returns true if the pool's disks record that it has used the feature. It does not open the pool. */
@@ -53,19 +52,16 @@ async function refuseLocks(context: Context, name: string, verb: string): Promis
   if (!(await hasUsed(context.folders, name, 'locks'))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';
   const options = inspecting(verb);
-  const locks = (await withPool(context, name, verb, (client) => client.request({ verb: 'lock-pool' }), options).catch(
-    (thrown: unknown) => {
-      const { code, message } = asOperatingError(thrown);
-      if (code === 'EBUSY') throw thrown;
-      throw new OperatingError('EPERM', `pool "${name}" may hold locked files, and cannot be opened to find out: ${message}`, { hint });
-    },
-  )) as LocksBelow;
-  if (!locks.holds_locks) return;
-  const end = locks.holds_locks_until === null ? 'without an end' : `until ${formatMoment(Date.parse(locks.holds_locks_until))}`;
-  throw new OperatingError('EPERM', `pool "${name}" holds files that are locked ${end}`, { hint });
+  const locks = await withPool(context, name, verb, (client) => client.request({ verb: 'lock-pool' }), options).catch((thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    if (code === 'EBUSY') throw thrown;
+    throw new OperatingError('EPERM', `pool "${name}" may hold locked files, and cannot be opened to find out: ${message}`, { hint });
+  });
+  if (locks.holds_locks)
+    throw new OperatingError('EPERM', `pool "${name}" holds files that are locked ${formatLockEnd(locks.holds_locks_until)}`, { hint });
 }
 
-async function heldSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
+async function heldSnapshots(client: Client): Promise<ListedSnapshot[]> {
   const held: ListedSnapshot[] = [];
   for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false }))
     held.push(...items.filter(({ held_until: until }) => until !== null));
@@ -88,7 +84,5 @@ async function refuseHeldSnapshots(context: Context, name: string, verb: string)
   const [last] = held.sort((a, b) => (b.held_until ?? 0) - (a.held_until ?? 0));
   if (last === undefined) return;
   const others = held.length === 1 ? '' : `, and ${plural(held.length - 1, 'other snapshot is', 'other snapshots are')} held too`;
-  throw new OperatingError('EPERM', `snapshot "${last.name}" is held until ${formatMoment((last.held_until ?? 0) * 1000)}${others}`, {
-    hint,
-  });
+  throw new OperatingError('EPERM', `snapshot "${last.name}" is held until ${formatTime(last.held_until ?? 0)}${others}`, { hint });
 }

@@ -6,21 +6,24 @@ import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { decodeName, printable, printableJson } from '../../base/printable.js';
 import { withSnakeCase } from '../../monitoring/api/json.js';
+import { progressView, type Progress, type ProgressView } from './progress.js';
 import { tableLines } from './table.js';
 import { coloursFor, columnsOf, render, wrapWords, type Colours, type TextSink } from './terminal.js';
 
 /** The width of the labels of `field`. */
 const LABEL_COLUMNS = 10;
 
-function writeLines(sink: TextSink, lines: readonly string[]): void {
-  sink.write(lines.map((line) => `${render(line)}\n`).join(''));
-}
+/** A cell of a table. A missing value is shown as a dash. */
+export type Cell = string | number | null | undefined;
+/** Values by their labels. Those that are no text are left out. */
+export type Labelled = Readonly<Record<string, string | false | null | undefined>>;
 
 export class Output {
   readonly colours: Colours;
   /** Set if `--json` was given. Standard output then receives only the JSON document, and text results are dropped. */
   wantsJson = false;
   readonly #errorColours: Colours;
+  #progress: ProgressView | undefined;
 
   constructor(
     private readonly out: TextSink = process.stdout,
@@ -36,6 +39,10 @@ export class Output {
     this.#printRendered([render(text)]);
   }
 
+  lines(texts: readonly string[]): void {
+    this.#printRendered(texts.map(render));
+  }
+
   /** Prints a line that the JSON document does not replace. With `--json` it goes to standard error. */
   remark(text: string): void {
     if (this.wantsJson) this.note(text);
@@ -46,6 +53,10 @@ export class Output {
   field(label: string, text: string): void {
     const lines = this.#wrapped(text, LABEL_COLUMNS + 2);
     this.#printRendered(lines.map((line, i) => `${render(i === 0 ? label : '').padStart(LABEL_COLUMNS)}  ${line}`));
+  }
+
+  fields(fields: Labelled): void {
+    for (const [label, text] of Object.entries(fields)) if (typeof text === 'string') this.field(label, text);
   }
 
   /** Prints sentences, wrapped on a terminal. A command that the user should copy belongs in `line`. */
@@ -64,22 +75,22 @@ export class Output {
    * @param kept the camelCase fields that a release printed, which stay beside their twins
    */
   json(value: unknown, kept?: ReadonlySet<string>): void {
-    this.out.write(`${printableJson(JSON.stringify(withSnakeCase(value, kept), undefined, 2))}\n`);
+    this.#write(this.out, `${printableJson(JSON.stringify(withSnakeCase(value, kept), undefined, 2))}\n`);
   }
 
   /** Prints one of a series of JSON documents, on one line. */
   jsonLine(value: unknown): void {
-    this.out.write(`${printableJson(JSON.stringify(withSnakeCase(value)))}\n`);
+    this.#write(this.out, `${printableJson(JSON.stringify(withSnakeCase(value)))}\n`);
   }
 
   /**
-   * Prints the next items of a JSON array that is too long to keep in memory, one on each line.
+   * Prints the next items of a JSON array that is too long to keep in memory, one on each line, if `--json` was given.
    * @param before the number of items printed so far
    * @param last closes the array
    */
   jsonItems(items: readonly unknown[], before: number, last: boolean): void {
     const texts = items.map((item, i) => `${before + i === 0 ? '[' : ','}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`);
-    this.out.write(texts.join('') + (!last ? '' : before + items.length === 0 ? '[]\n' : '\n]\n'));
+    if (this.wantsJson) this.#write(this.out, texts.join('') + (!last ? '' : before + items.length === 0 ? '[]\n' : '\n]\n'));
   }
 
   /** Waits for a slow reader of standard output. Node would otherwise buffer a pipe's output without limit. */
@@ -88,13 +99,22 @@ export class Output {
   }
 
   /** Prints the command's JSON document if `--json` was given. */
-  result(value: unknown): void {
-    if (this.wantsJson) this.json(value);
+  result(value: unknown, kept?: ReadonlySet<string>): void {
+    if (this.wantsJson) this.json(value, kept);
   }
 
   /** Prints progress. It goes to standard error, so that results can be piped. */
   note(text: string): void {
-    writeLines(this.errors, [text]);
+    this.#printErrors([text]);
+  }
+
+  /** Shows the progress of long work, until the next output or the end of the command. */
+  progress(label: string, progress: Omit<Progress, 'label'>): void {
+    (this.#progress ??= progressView(this.errors)).show({ label, ...progress });
+  }
+
+  endProgress(): void {
+    this.#progress?.end();
   }
 
   /** Whether the reader of standard output has exited, as head(1) does. */
@@ -110,7 +130,7 @@ export class Output {
   /** Asks on standard error, and reads one line. Resolves with undefined at the end of the input. */
   async ask(question: string): Promise<string | undefined> {
     const { createInterface } = await import('node:readline');
-    this.errors.write(render(question));
+    this.#write(this.errors, render(question));
     // The terminal itself edits the line, and Ctrl-C ends the process as usual.
     const lines = createInterface({ input: process.stdin, terminal: false });
     try {
@@ -125,13 +145,24 @@ export class Output {
   /** Works like `ask`, but the terminal does not show the answer, and spaces around it are kept. */
   async askSecret(question: string): Promise<string | undefined> {
     const { readHiddenLine } = await import('../keys/hidden-line.js');
-    const line = await readHiddenLine(() => this.errors.write(render(question)));
+    const line = await readHiddenLine(() => this.#write(this.errors, render(question)));
     this.note('');
     return line;
   }
 
   warning(text: string): void {
-    writeLines(this.errors, [`${this.#errorColours.yellow('warning:')} ${text}`]);
+    this.#printErrors([`${this.#errorColours.yellow('warning:')} ${text}`]);
+  }
+
+  warnings(texts: readonly string[]): void {
+    for (const text of texts) this.warning(text);
+  }
+
+  /** Prints a list as JSON, as a table, or as the sentence `empty`. */
+  list<T>(items: readonly T[], empty: string, head: readonly string[], rowOf: (item: T) => readonly Cell[], right?: number[]): void {
+    if (this.wantsJson) this.json(items);
+    else if (items.length === 0) this.line(empty);
+    else this.table(head, items.map(rowOf), right);
   }
 
   /**
@@ -139,8 +170,8 @@ export class Output {
    * @param right the indexes of the right-aligned columns
    * @param prose the index of the last column, if it holds sentences
    */
-  table(head: readonly string[], rows: readonly (readonly string[])[], right: readonly number[] = [], prose?: number): void {
-    const rendered = [head.map(this.colours.bold), ...rows].map((row) => row.map(render));
+  table(head: readonly string[], rows: readonly (readonly Cell[])[], right: readonly number[] = [], prose?: number): void {
+    const rendered = [head.map(this.colours.bold), ...rows].map((row) => row.map((cell) => render(String(cell ?? '-'))));
     this.#printRendered(
       tableLines(rendered, { columns: columnsOf(this.out, this.env), right, prose, splitsCells: this.out.isTTY === true }),
     );
@@ -149,7 +180,7 @@ export class Output {
   /** Prints a usage error of commander, whose last line may be a suggestion. */
   usageError(text: string): void {
     const [, message = '', suggestion] = /^([^]*?)(?:\n(\(Did you mean [^\n]*\)))?\n?$/.exec(text) ?? [];
-    writeLines(this.errors, suggestion === undefined ? [message] : [message, suggestion]);
+    this.#printErrors(suggestion === undefined ? [message] : [message, suggestion]);
   }
 
   /** @throws OperatingError EINVAL if standard output is a terminal */
@@ -163,7 +194,7 @@ export class Output {
     if (!(thrown instanceof OperatingError)) {
       const [summary, stack] = [String(thrown), thrown instanceof Error ? (thrown.stack ?? '') : ''];
       const frames = stack.slice(thrown instanceof Error ? stack.indexOf(thrown.message) + thrown.message.length : 0).split('\n');
-      writeLines(this.errors, [`${red} internal error: ${summary}`, ...frames.slice(1)]);
+      this.#printErrors([`${red} internal error: ${summary}`, ...frames.slice(1)]);
       return;
     }
     const { message, disk, path, hint } = thrown;
@@ -173,7 +204,7 @@ export class Output {
     if (disk !== undefined && mentions(showsPath ? `${told} ${path}` : told, disk) < 2) lines.push(`  disk: ${disk}`);
     if (showsPath) lines.push(`  path: ${path}`);
     if (hint !== undefined) lines.push(`  what to do: ${hint}`);
-    writeLines(this.errors, lines);
+    this.#printErrors(lines);
   }
 
   /** In a pipe a sentence stays on one line, so that grep finds it. */
@@ -181,8 +212,17 @@ export class Output {
     return this.out.isTTY === true ? wrapWords(render(text), columnsOf(this.out, this.env) - indent) : [render(text)];
   }
 
+  #write(sink: TextSink, text: string): void {
+    if (text !== '') this.endProgress();
+    sink.write(text);
+  }
+
+  #printErrors(lines: readonly string[]): void {
+    this.#write(this.errors, lines.map((line) => `${render(line)}\n`).join(''));
+  }
+
   #printRendered(lines: readonly string[]): void {
-    if (!this.wantsJson) this.out.write(lines.map((line) => `${line}\n`).join(''));
+    if (!this.wantsJson) this.#write(this.out, lines.map((line) => `${line}\n`).join(''));
   }
 }
 
@@ -195,9 +235,4 @@ function mentions(text: string, path: string): number {
 /** Converts paths from the index's form (one character for each byte) to text with a leading slash. */
 export function typedPaths(paths: readonly string[]): string[] {
   return paths.map((path) => `/${decodeName(Buffer.from(path, 'latin1'))}`);
-}
-
-/** Formats a disk's fill level as a percentage, or as a dash if it is unknown. */
-export function formatLevel(level: number | null): string {
-  return level === null ? '-' : `${(level * 100).toFixed(1)} %`;
 }

@@ -1,30 +1,72 @@
-/** Finds the daemon that serves a path on a mounted pool. */
+/** Finds the pool and the place that a path names: a path on a mount, or a pool and a path from its root. */
 import { stat } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { resolve, isAbsolute, join, posix } from 'node:path';
+import type { Place } from '../../admin/api/paths.js';
+import type { Client, Verb } from '../../admin/operations.js';
+import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import { reachDaemon, type ControlClient } from '../../admin/socket/control-client.js';
 import type { Folders } from '../../config/folders.js';
-import { findDefinition } from '../../config/pool-definition.js';
-import type { StatusReport } from '../../monitoring/api/status-report.js';
+import { findDefinition, readDefinition } from '../../config/pool-definition.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import type { Session } from './command.js';
+import type { Context } from './context.js';
+import { fail } from './parameters.js';
+import { pathResolver } from './physical-path.js';
+import { type OpenedPool, closing } from './with-pool.js';
 
-export interface PathOnPool {
+/** The parameters that come before the path. */
+export const ON_POOL = {
+  '[POOL]': "the pool, which then need not be mounted; the path starts at the pool's root, or leads into its mount point",
+  '--pool <NAME>': 'the same as the argument POOL',
+} as const;
+
+interface PathOnPool extends OpenedPool {
+  readonly client: Client;
   readonly pool: string;
-  readonly ino: number;
-  readonly isDirectory: boolean;
+  /** The fields for a request. A path on a mount is sent as its inode, which a daemon of an earlier version understands too. */
+  readonly place: Place;
+  /** The absolute path: on this machine or, if a pool was given, from its root. */
+  readonly path: string;
+  /** Only a path on a mount tells this. */
+  readonly isDirectory?: boolean;
 }
 
 /**
- * Runs `work` with a connection to the daemon that serves `path`.
+ * Runs `work` with a connection to the daemon that serves a path.
+ * @param verb the operation that decides whether a closed pool is opened read-only
  * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is not on a pool; ENOTCONN if the daemon is another user's
  */
 export async function withPath<T>(
-  folders: Folders,
-  path: string,
-  work: (client: ControlClient, found: PathOnPool) => Promise<T>,
+  session: Session,
+  pool: string | undefined,
+  text: string,
+  verb: Verb,
+  work: (found: PathOnPool) => Promise<T>,
 ): Promise<T> {
+  if (pool === undefined) return onMount(session.folders, text, work);
+  const { names, mounted } = await inPool(text, await lastMountpoint(session));
+  // Outside the mount, "." must not be taken for the root of the pool.
+  if (names.length === 0 && !mounted && !isAbsolute(text))
+    fail('EINVAL', `${text} is not in a mount of pool "${pool}"`, 'Write / for the entire pool.');
+  const path = `/${names.join('/')}`;
+  return session.open((client, opened) => work({ ...opened, client, pool, place: { path }, path }), { quiet: { verb } });
+}
+
+/** The mount point of another machine means nothing here. */
+export async function lastMountpoint({ folders, pool, remote }: Session): Promise<string | undefined> {
+  return remote === undefined ? ((await readDefinition(folders, pool)).lastMountpoint ?? undefined) : undefined;
+}
+
+/** Returns the absolute path of something that the daemon is to open. Another machine has another working directory. */
+export function serverPath({ remote }: Context, text: string): string {
+  if (remote && !isAbsolute(text))
+    fail('EINVAL', `"${text}" is a relative path`, 'With --endpoint, give an absolute path of that machine.');
+  return resolve(text);
+}
+
+async function onMount<T>(folders: Folders, path: string, work: (found: PathOnPool) => Promise<T>): Promise<T> {
   const found = await stat(path).catch((error: unknown) => {
     throw asOperatingError(error, { path });
   });
@@ -32,13 +74,12 @@ export async function withPath<T>(
   if (pool === undefined)
     throw new OperatingError('EINVAL', `${path} is not on an Ostraka pool`, {
       path,
-      hint: '"ostraka list" shows where pools are mounted.',
+      hint: '"ostraka list" shows where pools are mounted. For a pool without a mount, give its name before the path.',
     });
   if (isSnapshotInode(found.ino))
     throw new OperatingError('EINVAL', `${path} is in a snapshot`, { path, hint: 'This command works only on the present files.' });
   const definition = await findDefinition(folders, pool);
-  const client = definition && (await reachDaemon(folders, definition));
-  try {
+  return closing(definition && (await reachDaemon(folders, definition)), async (client) => {
     // The pools of different users may have the same name, and the same inode numbers.
     if (client === undefined || !(await serves(client, found.dev)))
       throw new OperatingError('ENOTCONN', `the daemon of pool "${pool}" at this path cannot be reached`, {
@@ -46,13 +87,35 @@ export async function withPath<T>(
         hint: 'Run the command as the user who mounted the pool.',
       });
     client.path = resolve(path);
-    return await work(client, { pool, ino: found.ino, isDirectory: found.isDirectory() });
-  } finally {
-    client?.close();
-  }
+    return work({ client, pool, place: { ino: found.ino }, path: client.path, isDirectory: found.isDirectory(), unmounted: false });
+  });
 }
 
-async function serves(client: ControlClient, device: number): Promise<boolean> {
-  const { mountpoint } = (await client.request({ verb: 'status' })) as StatusReport;
+async function serves(client: Client, device: number): Promise<boolean> {
+  const { mountpoint } = await client.request({ verb: 'status' });
   return mountpoint !== null && (await stat(mountpoint).catch(ignoreFailure))?.dev === device;
+}
+
+const namesOf = (path: string): string[] => path.split('/').filter((name) => name !== '' && name !== '.');
+
+/**
+ * Returns the names below the mount point, or undefined if the path does not lead there. Links are followed only on the way to the mount:
+ * those in it may differ from the snapshot's.
+ */
+async function belowMount(text: string, mountpoint: string): Promise<string[] | undefined> {
+  const [physical, names] = [await pathResolver(), namesOf(resolve(text))];
+  for (let count = 1; count <= names.length; count++) {
+    const { path } = await physical(join('/', ...names.slice(0, count)));
+    if (`${path}/`.startsWith(`${mountpoint}/`)) return [...namesOf(path.slice(mountpoint.length)), ...names.slice(count)];
+  }
+  return undefined;
+}
+
+/** Converts a path into names from the pool's root. @throws OperatingError EINVAL */
+export async function inPool(text: string, mountpoint: string | undefined): Promise<{ names: string[]; mounted: boolean }> {
+  if (text === '') throw new OperatingError('EINVAL', 'the path is empty', { hint: 'Write / for the entire pool.' });
+  const below = mountpoint === undefined ? undefined : await belowMount(text, mountpoint);
+  const names = below ?? namesOf(posix.normalize(text));
+  if (names[0] === '..') throw new OperatingError('EINVAL', `${text} is outside the pool`, { path: text });
+  return { names, mounted: below !== undefined };
 }

@@ -16,13 +16,13 @@ import {
   readDefinition,
   type PoolDefinition,
 } from '../../config/pool-definition.js';
-import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
-import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
-import type { Context } from './context.js';
-import { pathResolver } from './physical-path.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { resolvePlace } from '../../disk/places.js';
+import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
+import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { isSamePlace } from '../../pool/members/store-disks.js';
+import type { Context } from './context.js';
+import { pathResolver } from './physical-path.js';
 
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);
@@ -94,6 +94,9 @@ async function hasMoved(folders: Folders, definition: PoolDefinition, mount: Mou
   return (await poolStatus(folders, definition).catch(ignoreFailure))?.mountpoint === mount.mountpoint;
 }
 
+const severalDisks = (text: string): OperatingError =>
+  new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
+
 /** A disk's number or a prefix of its id takes precedence over a relative path. */
 async function diskName({ output }: Context, { members }: PoolDefinition, text: string): Promise<string> {
   if (isStoreAddress(text)) return storeName(members, text);
@@ -111,8 +114,7 @@ async function diskName({ output }: Context, { members }: PoolDefinition, text: 
   const { path } = await physical(text);
   const places = await Promise.all(members.map(({ directory }) => physical(directory)));
   const [only, other] = new Set(members.filter((_, i) => places[i]?.path === path).map(({ directory }) => directory));
-  if (only !== undefined && other !== undefined)
-    throw new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
+  if (only !== undefined && other !== undefined) throw severalDisks(text);
   // The daemon may know the disk by a directory that the definition lacks. It has another working directory.
   return only ?? (text.includes('/') || text.startsWith('.') ? absolute : text);
 }
@@ -124,10 +126,6 @@ function storeName(members: PoolDefinition['members'], text: string): string {
   const [only, other] = new Set(
     places.filter((place) => (address === undefined ? place.startsWith(`${text.replace(/\/+$/, '')}?`) : isSamePlace(place, address))),
   );
-  if (other !== undefined)
-    throw new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
+  if (other !== undefined) throw severalDisks(text);
   return only ?? resolvePlace(text);
 }
-
-/** Collects the values of an option that may be repeated. */
-export const append = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];

@@ -5,6 +5,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { printable } from '../../base/printable.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { columnsOf, splitToWidth, type TextSink } from './terminal.js';
+import { present } from './values.js';
 
 /** Work that ends within this time needs no progress line. */
 const FIRST_LINE_MS = 2000;
@@ -17,25 +18,16 @@ export interface Progress {
   /** The state, unless the work is running. */
   readonly state?: string | undefined;
   /** From 0 to 1, or undefined if the total is unknown. */
-  readonly fraction: number | undefined;
-  readonly secondsLeft: number | null;
+  readonly fraction?: number | undefined;
+  readonly secondsLeft?: number | null;
   /** Amounts and rates, the most important first. */
-  readonly details: readonly string[];
+  readonly details?: readonly string[];
   readonly message?: string | null;
 }
 
 function percentText(fraction: number): string {
   // Rounding down keeps unfinished work from showing 100 %.
   return `${fraction < 0.1 ? (Math.floor(fraction * 1000) / 10).toFixed(1) : Math.floor(fraction * 100 + 1e-9)} %`;
-}
-
-function partsOf({ state, fraction, secondsLeft, details }: Progress): string[] {
-  return [
-    ...(state === undefined ? [] : [state]),
-    ...(fraction === undefined ? [] : [percentText(fraction)]),
-    ...(secondsLeft === null ? [] : [`${formatDuration(secondsLeft)} left`]),
-    ...details,
-  ];
 }
 
 function joined(parts: readonly string[], message: string | null | undefined): string {
@@ -68,7 +60,7 @@ export interface ProgressView {
   end(): void;
 }
 
-export function progressView(sink: TextSink = process.stderr): ProgressView {
+export function progressView(sink: TextSink): ProgressView {
   return sink === process.stderr && sink.isTTY === true && process.env.TERM !== 'dumb' ? barView() : lineView(sink);
 }
 
@@ -105,4 +97,19 @@ function lineView(sink: TextSink): ProgressView {
     },
     end: () => undefined,
   };
+}
+
+function partsOf({ state, fraction, secondsLeft, details = [] }: Progress): string[] {
+  return present(
+    state,
+    fraction !== undefined && percentText(fraction),
+    typeof secondsLeft === 'number' && `${formatDuration(secondsLeft)} left`,
+    ...details,
+  );
+}
+
+/** Calls `tick` at intervals until `work` has ended. */
+export function ticking<T>(intervalMs: number, work: Promise<T>, tick: () => unknown): Promise<T> {
+  const timer = setInterval(tick, intervalMs);
+  return work.finally(() => clearInterval(timer));
 }

@@ -9,7 +9,7 @@ const GAP = '  ';
 /** A column of sentences is wrapped, but never made narrower than this. */
 const PROSE_COLUMNS_MIN = 24;
 
-export interface TableLayout {
+interface TableLayout {
   readonly columns: number;
   /** The indexes of the right-aligned columns. */
   readonly right: readonly number[];

@@ -1,30 +1,55 @@
 /**
- * Shows the progress of a daemon's job until it ends: as a bar on a terminal, otherwise as plain lines. The job belongs to the daemon, so
- * interrupting the command with Ctrl-C does not cancel it.
+ * Controls a daemon's jobs, and shows their progress. A job belongs to the daemon, so interrupting the command with Ctrl-C does not
+ * cancel it.
  */
-import { DAY_SECONDS } from '../../base/limits.js';
+import { InvalidArgumentError } from 'commander';
+import type { ControlRequest, Client } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
-import { formatBytes } from '../../base/values/size.js';
-import type { ControlClient } from '../../admin/socket/control-client.js';
+import { parseRate, formatBytes } from '../../base/values/size.js';
+import { type JobRun, isActive, type Job } from '../../durability/jobs/progress.js';
+import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
+import type { ConvertResult } from '../../durability/repair/convert.js';
+import type { HealResult } from '../../durability/repair/heal.js';
+import type { RebalanceResult } from '../../durability/repair/rebalance.js';
+import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
+import { type JobReport, jobReport } from '../../monitoring/api/status-report.js';
+import type { BackupResult, ExportResult } from '../../pool/jobs/backup-job.js';
+import type { CheckResult } from '../../pool/jobs/check-job.js';
 import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
-import type { JobReport } from '../../monitoring/api/status-report.js';
-import { isActive, type Job } from '../../durability/jobs/progress.js';
-import { describeProgress, progressView, type Progress } from './progress.js';
-import type { TextSink } from './terminal.js';
+import type { HealthSummary } from './health.js';
+import type { Output } from './output.js';
+import { describeProgress, type Progress } from './progress.js';
+import { formatSince } from './values.js';
+import type { OpenedPool } from './with-pool.js';
 
 /** How often the daemon is polled. */
 const POLL_MS = 500;
 
-/** Asks the daemon to start, pause, resume, cancel or report a job. */
-export async function requestJob(
-  client: ControlClient,
-  kind: string,
-  action: JobAction,
-  options?: Readonly<Record<string, unknown>>,
-): Promise<JobAnswer> {
-  return (await client.request({ verb: 'job', kind, action, ...(options !== undefined && { options }) })) as JobAnswer;
+/** The result of each kind of job. */
+interface Results {
+  scrub: FullScrubResult;
+  heal: HealResult;
+  drain: unknown;
+  rebalance: RebalanceResult;
+  convert: ConvertResult;
+  check: CheckResult;
+  snapshot: BackupResult;
+  export: ExportResult;
+}
+type Kind = keyof Results;
+
+export interface JobOf<K extends Kind> {
+  readonly job: Job & { readonly result: Results[K] | null };
+  readonly history: readonly (JobRun & { readonly result: Results[K] | null })[];
+}
+
+type JobOptions = ControlRequest<'job'>['options'];
+
+/** Asks the daemon to start, pause, resume, cancel or report a job. The table leaves the type of a result open, because it varies. */
+export function requestJob<K extends Kind>(client: Client, kind: K, action: JobAction, options?: JobOptions): Promise<JobOf<K>> {
+  return client.request({ verb: 'job', kind, action, options }) as Promise<JobOf<K>>;
 }
 
 /** @throws OperatingError EIO with the job's message if the job failed; ECANCELED if it was cancelled */
@@ -33,41 +58,66 @@ export function refuseFailed({ job }: JobAnswer): void {
   if (job.state === 'cancelled') throw new OperatingError('ECANCELED', `${job.kind} was cancelled`);
 }
 
-/**
- * Returns the result of a job that has ended.
- * @throws OperatingError as `refuseFailed` does, if there is no result
- */
-export function resultOf(answer: JobAnswer): unknown {
+/** Returns the result of a job that has ended. @throws OperatingError as `refuseFailed` does, if there is no result */
+export function resultOf<K extends Kind>(answer: JobOf<K>): NonNullable<JobOf<K>['job']['result']> {
   if (answer.job.result === null) refuseFailed(answer);
-  return answer.job.result;
+  return answer.job.result ?? refuse('EIO', `${answer.job.kind} has ended without a result`);
 }
 
 /**
  * Shows a job's progress until it ends, with any outcome. A waiting or paused job has not ended.
- * @param between is called after each poll; its argument `pause` stops the progress bar so that other text can be printed
+ * @param between is called after each poll
  */
-export async function watchJob(
-  client: ControlClient,
-  kind: string,
-  { sink, between }: { sink?: TextSink; between?: (pause: () => void) => Promise<void> } = {},
-): Promise<JobAnswer> {
-  const view = progressView(sink);
-  try {
-    for (;;) {
-      const answer = await requestJob(client, kind, 'status');
-      const { job } = answer;
-      if (!isActive(job)) {
-        return answer;
-      }
-      view.show(progressOf(job));
-      await between?.(() => {
-        view.end();
-      });
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+export async function watchJob<K extends Kind>(output: Output, client: Client, kind: K, between?: () => Promise<void>): Promise<JobOf<K>> {
+  for (; ; await systemClock.sleep(POLL_MS)) {
+    const answer = await requestJob(client, kind, 'status');
+    if (!isActive(answer.job)) {
+      output.endProgress();
+      return answer;
     }
-  } finally {
-    view.end();
+    output.progress(kind, progressOf(answer.job));
+    await between?.();
   }
+}
+
+/** The value is in bytes per second, and 0 means no limit. */
+export const RATE = {
+  '--rate <RATE>': { about: 'limit the rate, such as 50M or 50MB/s; 0 means no limit', collect: collectRate },
+} as const;
+
+function collectRate(text: string): number {
+  const rate = parseRate(text);
+  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes per second, such as 50M or 50MB/s.');
+  return rate;
+}
+
+export type Controls = Partial<Record<'pause' | 'resume' | 'cancel' | 'status' | 'watch', boolean>> & { readonly rate?: number };
+
+const actionOf = (given: Controls): JobAction => (['pause', 'resume', 'cancel', 'status'] as const).find((each) => given[each]) ?? 'start';
+
+/** Whether the command waits for the job's end. Without a mount, the job runs only while the command keeps the pool open. */
+export function waitsFor(given: Controls, { unmounted }: OpenedPool): boolean {
+  return ['start', 'resume'].includes(actionOf(given)) && (given.watch === true || unmounted);
+}
+
+/**
+ * Does to a job what the options ask for, and reports it. If it `waits`, the command fails when the job does.
+ * @param print prints the text, and may return more fields for the JSON document
+ */
+export async function controlJob<K extends Kind>(
+  output: Output,
+  client: Client,
+  kind: K,
+  given: Controls & { readonly waits: boolean; readonly follows?: boolean },
+  print: (answer: JobOf<K>) => void | Promise<HealthSummary>,
+): Promise<void> {
+  const [action, { rate, waits, follows }] = [actionOf(given), given];
+  let answer = await requestJob(client, kind, action, action === 'start' && rate !== undefined ? { rate: rate || null } : undefined);
+  if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);
+  if (isActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);
+  const more = await print(answer);
+  output.result({ job: jobReport(answer.job), history: answer.history, ...more }, RELEASED_JOB_FIELDS);
+  if (waits) refuseFailed(answer);
 }
 
 /** Returns the completed fraction, from 0 to 1, or undefined if the total is unknown. */
@@ -100,20 +150,9 @@ export function describeJob(job: Job): string {
   return describeProgress(progressOf(job));
 }
 
-export function nowSeconds(): number {
-  return systemClock.now().seconds;
-}
-
-/** 90 seconds ago → "1 min ago". A time more than a week ago is shown as a date. */
-export function formatSince(seconds: number, nowSeconds: number): string {
-  const ago = nowSeconds - seconds;
-  if (ago > 7 * DAY_SECONDS) return `on ${new Date(seconds * 1000).toISOString().slice(0, 10)}`;
-  return ago < 2 ? 'just now' : `${formatDuration(ago < 60 ? ago : ago - (ago % 60)).replace(/ 0 (s|min|h)$/, '')} ago`;
-}
-
 /** "done 3 h ago, took 12 min" */
 export function lastRunText({ state, started_at: startedAt, finished_at: finishedAt, message }: JobReport): string {
   if (startedAt === null || finishedAt === null) return state;
-  const took = `${state} ${formatSince(finishedAt, nowSeconds())}, took ${formatDuration(finishedAt - startedAt)}`;
+  const took = `${state} ${formatSince(finishedAt)}, took ${formatDuration(finishedAt - startedAt)}`;
   return message === null ? took : `${took}: ${message}`;
 }

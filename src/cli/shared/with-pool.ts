@@ -1,10 +1,12 @@
 /**
  * Connects a verb to a pool's daemon, whether or not the pool is mounted. If no daemon runs, it starts one without a mount, which exits
- * afterwards. Every verb that works on a whole pool uses it (check, scrub, heal, disk, index export and others).
+ * afterwards. With `--endpoint`, it reaches the daemon of the other machine instead.
  */
-import type { StopProgress } from '../../admin/api/host.js';
+import type { AnyRequest } from '../../admin/api/operation.js';
 import { refuseMountedPool, refuseOpenPool } from '../../admin/client/pool-status.js';
+import type { Client, ControlRequest, AnswerOf } from '../../admin/operations.js';
 import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
+import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { nodeNotRunning } from '../../config/cluster-settings.js';
@@ -13,6 +15,7 @@ import { readDefinition, type PoolDefinition } from '../../config/pool-definitio
 import { launchDaemon, type Launched } from '../../process/launch.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
+import type { Output } from './output.js';
 
 /** How long to wait for a daemon that stays up for another command. It exits soon if that command only asked for its status. */
 const LINGER_MS = 2000;
@@ -28,9 +31,11 @@ export interface OpenedPool {
   readonly unmounted: boolean;
 }
 
+export type Work<T> = (client: Client, pool: OpenedPool) => Promise<T>;
+
 export interface WithPoolOptions {
-  /** If the pool has to be opened, open it without background services, so that only this command changes it. */
-  readonly quiet?: boolean;
+  /** Opens a closed pool read-only and without background services. Given a request, it does so unless that changes something. */
+  readonly quiet?: boolean | AnyRequest;
   /** Whether the steps of opening the pool are printed. They are by default. */
   readonly showsProgress?: boolean;
   /** The command repairs the pool. Only such a command opens a partition of a cluster without a node. */
@@ -48,24 +53,12 @@ interface Joined {
  * @param verb the command's name, such as "check"; `status` shows it while the pool is open
  * @throws OperatingError ENOENT if the pool is unknown; EBUSY if an unreachable process owns it; and whatever `work` throws
  */
-export async function withPool<T>(
-  context: Context,
-  name: string,
-  verb: string,
-  work: (client: ControlClient, pool: OpenedPool) => Promise<T>,
-  options: WithPoolOptions = {},
-): Promise<T> {
-  const { folders, output } = context;
-  const found = await joinOrLaunch(context, await readDefinition(folders, name), verb, options);
-  if ('client' in found)
-    try {
-      return await work(found.client, { unmounted: found.unmounted });
-    } finally {
-      found.client.close();
-    }
-  const launched = found;
-  if (launched.readOnlyReason !== undefined) output.warning(`the pool is read-only: ${launched.readOnlyReason}`);
-  for (const message of launched.messages) output.warning(message);
+export async function withPool<T>(context: Context, name: string, verb: string, work: Work<T>, options: WithPoolOptions = {}): Promise<T> {
+  const { folders, output, remote } = context;
+  if (remote !== undefined) return work(remote(name), { unmounted: false });
+  const launched = await joinOrLaunch(context, await readDefinition(folders, name), verb, options);
+  if ('client' in launched) return closing(launched.client, (client) => work(client, { unmounted: launched.unmounted }));
+  warnOfStart(output, launched);
   let stays = false;
   try {
     const client = await ControlClient.connect(poolPaths(folders, name).socket);
@@ -73,13 +66,11 @@ export async function withPool<T>(
       throw new OperatingError('ECONNRESET', `the daemon of pool "${name}" exited right after it started`, {
         hint: 'See its log, in the state directory, for the cause.',
       });
-    try {
+    return await closing(client, async () => {
       const result = await work(client, { unmounted: true });
-      ({ stays } = (await client.request({ verb: 'release' })) as { stays: boolean });
+      ({ stays } = await client.request({ verb: 'release' }));
       return result;
-    } finally {
-      client.close();
-    }
+    });
   } finally {
     // Closing the IPC channel tells the daemon that this command no longer needs it.
     launched.disconnect();
@@ -102,7 +93,7 @@ async function joinOrLaunch(
   const progress = (text: string): void => {
     if (showsProgress) output.note(text);
   };
-  const launch = { folders, pool: definition.name, mountpoint: undefined, work: verb, mountOptions: quiet ? 'ro' : '', foreground: false };
+  const launch = { folders, pool: definition.name, mountpoint: undefined, work: verb, foreground: false };
   let noteAtMs = systemClock.monotonicMs() + SILENT_MS;
   for (let endMs = Infinity; ; await systemClock.sleep(REFUSED_POLL_MS))
     try {
@@ -110,6 +101,7 @@ async function joinOrLaunch(
       if (joined !== undefined) return joined;
       if (definition.cluster !== undefined && !repairs) throw nodeNotRunning(definition.name, definition.cluster);
       await refuseMountedPool(folders, definition);
+      const mountOptions = (await isQuiet(quiet)) ? 'ro' : '';
       // A person may take long to type, so this comes before the lock.
       const keys = await unlockToOpen(context, definition);
       // Loaded on demand, because a command that finds a daemon does not need it.
@@ -119,7 +111,7 @@ async function joinOrLaunch(
         if (justOpened !== undefined) return justOpened;
         // After a refusal, check the locks first: a new daemon would only be refused again.
         if (endMs < Infinity) await refuseOpenPool(definition);
-        return launchDaemon({ ...launch, keys, progress });
+        return launchDaemon({ ...launch, mountOptions, keys, progress });
       });
       if (opened !== undefined) return opened;
       if (systemClock.monotonicMs() < noteAtMs) continue;
@@ -139,16 +131,54 @@ async function joinOrLaunch(
  * @param quiet the caller does not need the background services
  * @returns undefined if there is no daemon, if it is closing, or if it has the pool open read-only and `quiet` is false
  */
-async function join(folders: Folders, pool: PoolDefinition, quiet: boolean): Promise<Joined | undefined> {
+async function join(folders: Folders, pool: PoolDefinition, quiet: boolean | AnyRequest): Promise<Joined | undefined> {
   const client = await reachDaemon(folders, pool);
   if (client === undefined) return undefined;
   try {
     // A daemon of an earlier version does not report why the pool is open.
-    const { step, opened_for: openedFor = 'mount' } = (await client.request({ verb: 'stop-progress' })) as Partial<StopProgress>;
-    if (step !== 'closing' && (quiet || openedFor !== 'reading')) return { client, unmounted: !['mount', 'serving'].includes(openedFor) };
+    const { step, opened_for: openedFor = 'mount' } = await client.request({ verb: 'stop-progress' });
+    if (step !== 'closing' && (openedFor !== 'reading' || (await isQuiet(quiet))))
+      return { client, unmounted: !['mount', 'serving'].includes(openedFor) };
   } catch (error) {
     if (!isErrno(error, 'ECONNRESET')) throw error;
   }
   client.close();
   return undefined;
+}
+
+/** Runs `work` with the daemon of a pool, or with undefined if none runs. It never opens the pool. */
+export async function withDaemon<T>(folders: Folders, pool: PoolDefinition, work: (client?: ControlClient) => T): Promise<Awaited<T>> {
+  return closing(await reachDaemon(folders, pool), work);
+}
+
+/** Sends a request if the pool's daemon runs, and otherwise resolves with undefined. */
+export async function askDaemon<R extends ControlRequest>(
+  { folders, remote }: Context,
+  name: string,
+  request: R,
+): Promise<AnswerOf<R['verb']> | undefined> {
+  if (remote !== undefined) return remote(name).request(request);
+  return withDaemon(folders, await readDefinition(folders, name), (client) => client?.request(request));
+}
+
+/** Runs `work` with a connection, if there is one, and closes it afterwards. */
+export async function closing<C extends Client | undefined, T>(client: C, work: (client: C) => T): Promise<Awaited<T>> {
+  try {
+    return await work(client);
+  } finally {
+    client?.close();
+  }
+}
+
+/** Prints what a daemon has reported at its start. */
+export function warnOfStart(output: Output, { readOnlyReason, messages }: Launched): void {
+  if (readOnlyReason !== undefined) output.warning(`the pool is read-only: ${readOnlyReason}`);
+  output.warnings(messages);
+}
+
+/** The table is loaded on demand, because a command that finds a daemon does not need it. */
+async function isQuiet(quiet: boolean | AnyRequest): Promise<boolean> {
+  if (typeof quiet === 'boolean') return quiet;
+  const [{ operations }, { isChange }] = await Promise.all([import('../../admin/operations.js'), import('../../admin/api/operation.js')]);
+  return !isChange({ operation: must(operations.get(quiet.verb), 'the request has an operation'), request: quiet });
 }

@@ -5,7 +5,7 @@ import { join, relative } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { fstabLinesOf } from '../../../src/cli/pools/destroy.js';
+import { fstabLinesOf } from '../../../src/cli/commands/pools/destroy.js';
 import { reportClosedPool } from '../../../src/monitoring/status/closed-pool-report.js';
 import { readDefinition } from '../../../src/config/pool-definition.js';
 import { sharedPath } from '../../../src/config/shared-files.js';

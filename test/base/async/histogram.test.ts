@@ -2,7 +2,7 @@
 import t from 'tap';
 import { Histogram } from '../../../src/base/async/histogram.js';
 import { formatMicroseconds } from '../../../src/base/values/duration.js';
-import { histogramText } from '../../../src/cli/pools/front-end-status.js';
+import { histogramText } from '../../../src/cli/commands/monitoring/status.js';
 
 t.test('durations by powers of two', async (t) => {
   const histogram = new Histogram();

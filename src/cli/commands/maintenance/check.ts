@@ -1,0 +1,154 @@
+/** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { AnswerOf, Client } from '../../../admin/operations.js';
+import { plural } from '../../../base/plural.js';
+import { RELEASED_JOB_FIELDS } from '../../../monitoring/api/json.js';
+import type { ProblemCode } from '../../../monitoring/api/status-report.js';
+import type { CheckResult, FindingList } from '../../../pool/jobs/check-job.js';
+import { remoteCommand } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
+import { printHealth } from '../../shared/health.js';
+import { typedPaths, type Output } from '../../shared/output.js';
+import { POOL } from '../../shared/parameters.js';
+import { requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
+import type { Work } from '../../shared/with-pool.js';
+import { printMetadata } from './metadata-report.js';
+
+/** Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself. */
+const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
+  'disks-missing',
+  'disk-offline',
+  'disk-failed',
+  'disk-read-only',
+  'too-few-disks',
+  'read-only',
+  'no-quorum',
+  'sync-failed',
+  'blobs-lost',
+]);
+
+export const check = remoteCommand('check', 'check the consistency of a pool, mounted or not (like fsck)', {
+  takes: {
+    ...POOL,
+    '--repair': { about: 'repair the faults; the pool must not be mounted', local: true },
+    '--dry-run': 'with --repair: show the repairs without making them',
+    '--data': 'read and verify all data, not only the record headers',
+    '--quick': 'check only the metadata; read no records',
+  },
+  help: `
+What is checked:
+  - that every row of the index can be read
+  - names, directories, link counts, and files that have lost their names
+  - that each file's data is accounted for exactly once, and that no data in
+    use is about to be freed
+  - that every record the index points to is in its place on its disk
+  - every replica, log and backup of the index, every superblock and every
+    lineage record, each read from its disk
+  A mounted pool stays in use, and is checked as it was at one moment.
+
+What --repair does:
+  The pool must be unmounted. Each repair is printed before it is made, and the
+  pool is checked again at the end. No data is discarded: files that have lost
+  their names appear in /lost+found, named by inode number. A fault with no
+  unambiguous repair is reported and left alone. Missing shards are recorded,
+  and heal rebuilds them at the next mount. In a cluster, stop all nodes first.
+
+Exit codes:
+  0  no faults were found
+  7  faults remain, a disk is unavailable or read-only, or the pool is read-only
+  8  faults were found, and all of them were repaired
+  "ostraka --help" lists the others. Lack of space and shards that wait for heal
+  are reported but do not change the exit code; "ostraka status --check" covers
+  them too.
+
+Example:
+  ostraka check photos
+  ostraka unmount photos && ostraka check photos --repair`,
+  async run({ output, pool, open }, { repair, dryRun, data, quick }) {
+    const repairs = repair === true && !dryRun;
+    const work: Work<number> = async (client) => {
+      await requestJob(client, 'check', 'start', { depth: data ? 'frames' : quick ? 'none' : 'headers', repair: repairs, says: repairs });
+      const result = resultOf(await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined));
+      const [found, repaired] = [await all(client, 'found'), await all(client, 'repaired')];
+      const left = repairs ? await all(client, 'left') : found;
+      const unverified = result.metadata?.unverified ?? 0;
+      const { health, problems } = await requestStatus(client);
+      output.result({ ...result, findings: found, repairs: repaired, findings_left: left, health, problems }, RELEASED_JOB_FIELDS);
+      // Damaged metadata is printed with the other findings.
+      if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
+      if (result.total === 0 && unverified === 0 && health === 'good')
+        output.line(output.colours.green(`Pool "${pool}" has no faults. Checked ${scopeOf(result)}.`));
+      else {
+        print(output, pool, result, { found, repaired, left }, repairs ? 'none' : repair ? 'would' : 'could');
+        printHealth(output, { health, problems });
+      }
+      if (unverified > 0 || problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
+      return exitCodes[result.total === 0 ? 'ok' : result.left === 0 ? 'repaired' : 'found'].code;
+    };
+    process.exitCode = await open(work, { quiet: true, repairs });
+  },
+});
+
+type Finding = AnswerOf<'findings'>['findings'][number];
+/** How the repair of a finding is mentioned: not at all once it is made, as a possibility, or as the plan of a dry run. */
+type Mention = 'none' | 'could' | 'would';
+
+/** Returns a function that prints the planned repairs. The daemon waits until they have been fetched before it makes them. */
+function repairPrinter(client: Client, output: Output): () => Promise<void> {
+  let printed = 0;
+  return async () => {
+    const steps = await all(client, 'steps', printed);
+    printed += steps.length;
+    for (const step of steps) output.remark(`repairing ${step.code}: ${step.message}${where(step)}: ${step.repair ?? ''}`);
+  };
+}
+
+/** Fetches one of the daemon's lists of findings, from index `first` to the end. */
+async function all(client: Client, list: FindingList, first = 0): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  for (;;) {
+    const page = await client.request({ verb: 'findings', list, from: first + findings.length });
+    findings.push(...page.findings);
+    if (page.findings.length === 0 || first + findings.length >= page.total) return findings;
+  }
+}
+
+function scopeOf({ rows, position, records }: CheckResult): string {
+  return `${plural(rows, 'row')} of the index (log position ${position})${!records ? '' : `, ${plural(records.blobs, 'blob')} on the disks`}`;
+}
+
+function print(
+  output: Output,
+  name: string,
+  result: CheckResult,
+  lists: Record<Exclude<FindingList, 'steps'>, Finding[]>,
+  mention: Mention,
+): void {
+  const [{ colours }, { found, repaired, left }, scope] = [output, lists, scopeOf(result)];
+  if (result.total === 0) return output.line(`Checked ${scope}. The check found no new fault, but the pool has problems:`);
+  for (const finding of found) printFinding(output, finding, mention);
+  if (result.total > found.length) output.line(`… and ${result.total - found.length} more.`);
+  if (repaired.length > 0) output.lines(['', colours.bold('Repaired:')]);
+  for (const finding of repaired) output.line(`  ${finding.message}${where(finding)}: ${finding.repair ?? ''}.`);
+  output.line();
+  output.line(`Checked ${scope}. Faults: ${result.total} found, ${plural(result.repaired, 'repair')} made, ${result.left} left.`);
+  if (mention === 'none' && left.length > 0) {
+    output.line(colours.red('These faults remain and need your attention:'));
+    for (const finding of left) printFinding(output, finding, 'none');
+  }
+  if (mention === 'could' && found.some(({ repair }) => repair !== undefined))
+    output.line(`To make these repairs, run: ostraka unmount ${name}; ostraka check ${name} --repair`);
+}
+
+function printFinding(output: Output, finding: Finding, repair: Mention): void {
+  const { colours } = output;
+  const word = finding.severity === 'error' ? colours.red('error') : colours.yellow('warning');
+  output.line(`${word} ${finding.code}: ${finding.message}${where(finding)}`);
+  if (repair === 'none') return;
+  if (finding.repair === undefined) output.line('    cannot be repaired automatically');
+  else output.line(`    ${repair === 'would' ? 'planned repair' : 'repair'}: ${finding.repair}`);
+}
+
+function where({ paths }: Finding): string {
+  return paths.length === 0 ? '' : ` (${typedPaths(paths).join(', ')})`;
+}

@@ -1,0 +1,205 @@
+/** `ostraka class`: defines storage classes, gives them to files and directories, and controls the job that converts their data. */
+import type { Place } from '../../../admin/api/paths.js';
+import type { PathClass } from '../../../admin/classes/operations.js';
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { Client } from '../../../admin/operations.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { formatCode, parseCode } from '../../../base/values/code.js';
+import { parseCompression } from '../../../base/values/compression.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { isActive } from '../../../durability/jobs/progress.js';
+import { ROOT_INO } from '../../../index/schema/inode-row.js';
+import type { ClassDescription } from '../../../monitoring/api/class-report.js';
+import { jobReport } from '../../../monitoring/api/status-report.js';
+import { noun, remoteCommand } from '../../shared/command.js';
+import type { Output } from '../../shared/output.js';
+import { POOL, fail } from '../../shared/parameters.js';
+import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
+import { printClassTable, classFields } from '../../shared/reports.js';
+import { lastRunText, refuseFailed, requestJob, watchJob, RATE, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+
+/** How often to poll while the daemon applies a class to a tree. */
+const POLL_MS = 100;
+
+const HELP = {
+  help: `
+A storage class is an erasure code, a compression setting and, optionally, a
+group of disks. Every pool has the class STANDARD. New files and directories
+inherit the class of their directory, and S3 clients choose one with the header
+x-amz-storage-class. Existing data is converted while the pool stays in use.`,
+  examples: ['define photos ARCHIVE --code 6+3 --compression zstd:9', 'set /srv/photos/2019 ARCHIVE'],
+};
+
+export const storageClass = noun('class', 'give directories their own code, compression and disks', HELP, [
+  remoteCommand('define', 'create a storage class, or change one', {
+    takes: {
+      ...POOL,
+      '<CLASS>': 'the name of the class: letters, digits, dashes and underscores, in any case',
+      '--code <K+M>': { about: 'the number of data and parity shards', parse: (text: string) => formatCode(parseCode(text)) },
+      '--compression <SETTING>': { about: 'off, zstd, or zstd:LEVEL', parse: parseCompression },
+      '--disks <GROUP>': 'the group of disks that holds its data (see "ostraka disk group"), or all',
+      '--watch': 'show progress until existing data is converted',
+    },
+    help: `
+A new class has the code of STANDARD, no compression and all disks, unless an
+option says otherwise. For a class that exists, an option that is not given
+stays unchanged, and the data of the class is converted.
+
+Redefining STANDARD moves a pool that has grown to a wider code. Its compression
+is the pool's setting "compression"; given here, it also applies to the existing
+data.
+
+If the pool is not mounted, the command opens it and waits for the conversion.`,
+    examples: ['photos ARCHIVE --code 6+3 --disks hdd', 'photos STANDARD --code 8+2 --watch'],
+    run: ({ output, pool, open }, { class: name, code, compression, disks, watch }) =>
+      open(async (client, { unmounted }) => {
+        const change = await client.request({ verb: 'class-define', name, code, compression, disks });
+        output.warnings(change.warnings);
+        output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
+        if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
+        const converting = change.converting && !change.created && (await followConversion(output, client, pool, watch ?? unmounted));
+        output.result({ ...change, converting });
+      }),
+  }),
+  remoteCommand('list', 'show the storage classes of a pool, and how many lost disks each survives', {
+    takes: POOL,
+    help: 'Classes that share disks also share their free space.',
+    examples: ['photos'],
+    async run({ output, pool, read }) {
+      const report = await read(requestStatus);
+      const classes =
+        report.classes ?? fail('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
+      output.result(classes);
+      printClassTable(output, classes);
+      output.line();
+      output.fields(classFields(report));
+    },
+  }),
+  remoteCommand('set', 'give a file or a directory tree a storage class', {
+    takes: {
+      ...ON_POOL,
+      '<PATH>': 'a file or directory on a mounted pool or in POOL',
+      '<CLASS>': 'a defined class',
+      '--watch': 'show progress until existing data is converted',
+    },
+    help: `
+A directory passes the class on to everything below it, including older versions
+and files that only snapshots have. The command waits until all of that has the
+class. The data is then converted in the background.
+
+A file keeps its class when it is renamed or linked.`,
+    examples: ['/srv/photos/2019 ARCHIVE', '/srv/photos/2019/cover.jpg STANDARD --watch', 'photos /2019 ARCHIVE'],
+    run: ({ context, output }, { pool: named, path, class: name, watch }) =>
+      withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
+        const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
+        output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
+        const converting = found.converting && (await followConversion(output, client, pool, watch ?? unmounted));
+        output.result({ path, class: found.class, converting });
+      }),
+  }),
+  remoteCommand('show|get', 'show the storage class of a file or directory', {
+    takes: { ...ON_POOL, '<PATH>': 'a file or directory on a mounted pool or in POOL' },
+    help: '"ostraka where" shows how a file is stored now.',
+    examples: ['/srv/photos/2019'],
+    run: ({ context, output }, { pool, path }) =>
+      withPath(context, pool, path, 'class-show', async ({ client, place, isDirectory }) => {
+        const found = await client.request({ verb: 'class-show', ...place });
+        const converting = (isDirectory ?? found.is_directory) ? undefined : found.converting;
+        output.line(`${path}: ${found.class.name} (${classText(found.class)})${converting ? '; it awaits conversion' : ''}`);
+        output.result({ path, class: found.class, converting });
+      }),
+  }),
+  remoteCommand('convert', 'rewrite the data that does not match its storage class', {
+    takes: {
+      ...POOL,
+      '--watch': 'show progress until the conversion ends',
+      ...RATE,
+      '--status': 'only show the current or last conversion',
+      '--pause': 'pause the conversion',
+      '--resume': 'resume a paused conversion',
+      '--cancel': 'cancel the conversion; data that was converted stays so',
+    },
+    help: `
+The conversion starts by itself after a change of class, and continues after an
+unmount or a crash. This command also searches the whole pool for data that does
+not match its class.
+
+Contents, times, ETags and version ids do not change, and snapshots and copies
+in one class still share their data. While the pool is in use, the job runs 10 %
+of the time. It stops while a class lacks disks or is nearly full, and is tried
+again later.
+
+A paused conversion stays paused until it is resumed. A cancelled one starts
+again after a day, or with the next change made with "ostraka class".
+
+If the pool is not mounted, the command opens it and waits for the end.`,
+    examples: ['photos --watch', 'photos --rate 50M', 'photos --pause'],
+    async run({ output, pool, remote, open }, given) {
+      const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter((control) => given[control]);
+      if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
+      await open(async (client, opened) => {
+        // A daemon of an earlier version refuses this request, and says what to do.
+        if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
+        const wasActive = isActive((await requestJob(client, 'convert', 'status')).job);
+        if (!wasActive && (given.pause ?? given.resume))
+          fail('ENOENT', 'no conversion is running', `Start one with: ostraka class convert ${pool}`);
+        if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
+        const waits = (given.status && given.watch) ?? waitsFor(given, opened);
+        await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
+      });
+    },
+  }),
+  remoteCommand('remove|delete', 'remove a storage class that nothing uses', {
+    takes: { ...POOL, '<CLASS>': 'the class' },
+    help: 'The command reads all inodes and blobs to find out whether the class is in use.',
+    examples: ['photos ARCHIVE'],
+    async run({ output, send }, { class: name }) {
+      await send({ verb: 'class-remove', name });
+      output.line(`The class ${name.toUpperCase()} is removed.`);
+      output.result({ name: name.toUpperCase(), removed: true });
+    },
+  }),
+]);
+
+function classText({ code, compression, group }: ClassDescription): string {
+  return `code ${code}, compression ${compression}, ${group === null ? 'all disks' : `disks of the group "${group}"`}`;
+}
+
+/** Waits until the class has reached every file. The daemon continues if the command is interrupted. */
+async function applied(output: Output, client: Client, place: Place, first: PathClass): Promise<PathClass> {
+  let found = first;
+  for (; found.applying; found = await client.request({ verb: 'class-show', ...place })) {
+    const { job } = await requestJob(client, 'convert', 'status');
+    if (job.state === 'failed') fail('EIO', `the class has not reached all files: ${job.message ?? ''}`, 'The daemon keeps trying.');
+    if (found !== first) output.progress('class set', { details: [`${found.visited - first.visited} entries`] });
+    await systemClock.sleep(POLL_MS);
+  }
+  return found;
+}
+
+function printConversion(output: Output, { job }: JobOf<'convert'>): void {
+  const { result } = job;
+  if (isActive(job)) return;
+  if (job.state === 'idle') output.line('Nothing has been converted yet.');
+  else if (job.state !== 'done' || result === null) output.line(`convert: ${lastRunText(jobReport(job))}`);
+  else if (result.bytes === 0) output.line('All data matches its class.');
+  else output.line(`All data matches its class; ${formatBytes(result.bytes)} of ${plural(result.files, 'file')} were converted.`);
+}
+
+/**
+ * Follows up a change that has left data to convert. Returns true if that data still waits.
+ * @param waits shows the progress until the conversion has ended, unless it is paused
+ */
+export async function followConversion(output: Output, client: Client, pool: string, waits: boolean): Promise<boolean> {
+  const isPaused = (await requestJob(client, 'convert', 'status')).job.state === 'paused';
+  if (isPaused) output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
+  else if (!waits) output.line(`Existing data is converted in the background. Watch it with: ostraka class convert ${pool} --watch`);
+  else {
+    const answer = await watchJob(output, client, 'convert');
+    refuseFailed(answer);
+    printConversion(output, answer);
+  }
+  return isPaused || !waits;
+}

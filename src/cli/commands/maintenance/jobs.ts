@@ -1,0 +1,264 @@
+/** `ostraka scrub`, `heal` and `rebalance`: start, watch and control the jobs that keep the shards of a pool intact and evenly spread. */
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { Client } from '../../../admin/operations.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { asOperatingError, isErrno, orElse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { formatDuration } from '../../../base/values/duration.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { readDefinition } from '../../../config/pool-definition.js';
+import { isActive } from '../../../durability/jobs/progress.js';
+import type { FullScrubResult } from '../../../durability/metadata/full-scrub.js';
+import { isWaitingMount } from '../../../frontend/fuse/stale-mount.js';
+import type { DiskReport } from '../../../monitoring/api/status-report.js';
+import { remoteCommand } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { printHealth, requestHealth } from '../../shared/health.js';
+import { type Output, typedPaths } from '../../shared/output.js';
+import { POOL } from '../../shared/parameters.js';
+import { countText } from '../../shared/reports.js';
+import { formatSince, formatLevel } from '../../shared/values.js';
+import { RATE, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+import { withDaemon } from '../../shared/with-pool.js';
+import { printMetadata } from './metadata-report.js';
+
+/** The next daemon may have to copy the whole index first. */
+const NEXT_DAEMON_LIMIT_MS = 600_000;
+const NEXT_DAEMON_POLL_MS = 250;
+
+export const scrub = remoteCommand('scrub', 'read and verify everything on the disks, and repair any damage', {
+  takes: {
+    ...POOL,
+    '--watch': 'show progress until the scrub ends',
+    ...RATE,
+    '--pause': 'pause the scrub',
+    '--resume': 'resume a paused scrub',
+    '--cancel': 'cancel the scrub; the next one starts from the beginning',
+    '--status': 'show the progress and the last runs without starting a scrub',
+    '--if-leader': "in a cluster: do nothing unless this machine leads the pool's partition",
+  },
+  help: `
+Scrub first verifies and repairs the pool's metadata on every disk: the
+replicas, logs and backups of the index, the superblocks and the lineage
+records.
+
+It then reads every record in disk order, verifies its checksums, and compares
+the disks with the index. A record that the index lists but the disk lacks is
+missing. A record that the index does not list is left over. Damaged and missing
+records are rebuilt from the other disks. A damaged record is kept in "damaged/"
+on its disk for inspection. Nothing is deleted on suspicion.
+
+Each record is also compared with its digest in the index. If a blob has no
+digests, scrub compares its parity with its data, rewrites the shards that it
+can identify as wrong, and stores the digests. If it cannot identify them, it
+lists the files and fails until they are restored or deleted.
+
+On an idle pool, scrub runs at the speed of the disks. While the pool is in use,
+it runs 1 % of the time. Heal, drain and rebalance have priority over it. After
+an unmount or a crash, it continues at the next mount.
+
+On a mounted pool, the command starts the scrub and returns, unless --watch is
+given. If the pool is not mounted, the command opens it and waits until the
+scrub ends. If a scrub is already running, the command starts no second one, and
+--rate changes its limit.
+
+Examples:
+  ostraka scrub photos                   start a scrub, or show its progress
+  ostraka scrub photos --watch           also wait, with a progress bar
+  ostraka scrub photos --rate 200M       read at most 200 MiB/s in total
+  ostraka scrub photos --pause           pause until --resume, across unmounts
+  ostraka scrub photos --status --json   show the progress and the last runs`,
+  async run({ context, output, pool, remote, open }, { ifLeader, ...given }) {
+    let waits = false;
+    const attempt = (controls: Controls): Promise<void> =>
+      open(async (client, opened) => {
+        const cluster = ifLeader && !waits ? (await requestStatus(client)).cluster : undefined;
+        if (cluster !== undefined && cluster.leader !== cluster.node) {
+          output.line(`Another node leads pool "${pool}", so nothing was done.`);
+          return output.result({ job: null, leader: cluster.leader });
+        }
+        waits ||= waitsFor(controls, opened);
+        await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch }, async (answer) => {
+          printScrub(output, answer, !(await hidesNames(context, pool)));
+          output.line();
+          return printHealth(output, await requestHealth(client));
+        });
+      });
+    await attempt(given).catch(async (error: unknown) => {
+      // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
+      if (!waits || remote || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, pool))) throw error;
+      output.note('The daemon was replaced. The scrub continues.');
+      await attempt({ status: true });
+    });
+  },
+});
+
+/** Waits while the pool's mount waits for its next daemon. Resolves true if one answers. */
+async function nextDaemon({ folders }: Context, name: string): Promise<boolean> {
+  const definition = await readDefinition(folders, name);
+  const { lastMountpoint } = definition;
+  const endMs = systemClock.monotonicMs() + NEXT_DAEMON_LIMIT_MS;
+  for (let waiting = true; waiting && systemClock.monotonicMs() < endMs;) {
+    await systemClock.sleep(NEXT_DAEMON_POLL_MS);
+    waiting = lastMountpoint !== null && (await isWaitingMount(lastMountpoint, name).catch(orElse(false)));
+    if (await withDaemon(folders, definition, (client) => client !== undefined)) return true;
+  }
+  return false;
+}
+
+/** The output of the scheduled scrub goes to the systemd journal, which must not hold the names in an encrypted pool (I13). */
+async function hidesNames({ folders, remote }: Context, name: string): Promise<boolean> {
+  if (process.env.JOURNAL_STREAM === undefined || process.stdout.isTTY) return false;
+  return remote !== undefined || (await readDefinition(folders, name)).encryption !== undefined;
+}
+
+function printScrub(output: Output, { job, history }: JobOf<'scrub'>, showsNames: boolean): void {
+  if (job.state === 'idle') output.line('This pool has never been scrubbed.');
+  else if (!isActive(job) && job.result !== null) printResult(output, job.result, job.state === 'done', showsNames);
+  else if (!isActive(job)) output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
+  if (history.length === 0) return;
+  const rows = history.map(({ startedAt, finishedAt, doneBytes, doneItems, message, outcome, result }) => {
+    const counts = [result?.badRecords, result?.missingRecords, result?.repairedRecords, result?.unreferencedRecords];
+    return [
+      formatSince(finishedAt),
+      formatDuration(finishedAt - startedAt),
+      formatBytes(doneBytes),
+      doneItems,
+      ...counts,
+      message ?? outcome,
+    ];
+  });
+  output.line();
+  output.table(['FINISHED', 'TOOK', 'READ', 'RECORDS', 'BAD', 'MISSING', 'REPAIRED', 'LEFT OVER', 'OUTCOME'], rows, [2, 3, 4, 5, 6, 7], 8);
+}
+
+/** @param clean the scrub read everything and left no damage */
+function printResult(output: Output, found: FullScrubResult, clean: boolean, showsNames: boolean): void {
+  const { colours } = output;
+  if (found.metadata !== undefined) printMetadata(output, found.metadata, ['damaged', 'unverified', 'repaired']);
+  output.line(
+    `${plural(found.disks, 'disk')} read: ${formatBytes(found.bytes)} in ${plural(found.records, 'record')} of ${plural(found.segments, 'segment')}, every frame verified.`,
+  );
+  const damaged = found.badRecords + found.missingRecords;
+  if (damaged === 0)
+    output.line(clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.');
+  else {
+    const text = `${plural(found.badRecords, 'record was', 'records were')} damaged and ${found.missingRecords} missing; ${plural(found.repairedRecords, 'is', 'are')} repaired.`;
+    output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));
+  }
+  // The result of a scrub by an earlier version has no such fields.
+  if (found.comparedBlobs > 0)
+    output.line(
+      `Parity was compared with data in ${plural(found.comparedBlobs, 'blob')} without digests; ${plural(found.wrongShards, 'shard was', 'shards were')} identified as wrong.`,
+    );
+  if (found.inconsistentBlobs > 0) {
+    output.line(
+      colours.red(
+        `In ${plural(found.inconsistentBlobs, 'blob')} parity and data disagree beyond repair. These files may have wrong content:`,
+      ),
+    );
+    for (const path of showsNames ? typedPaths(found.inconsistentFiles) : ['(not shown, because the pool is encrypted)'])
+      output.line(`  ${path}`);
+    output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
+    output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
+  }
+  if (found.unreferencedRecords > 0)
+    output.line(
+      `${plural(found.unreferencedRecords, 'record belongs', 'records belong')} to no file. The space is freed once the daemon has confirmed that.`,
+    );
+  if (found.strayBytes > 0)
+    output.line(`${formatBytes(found.strayBytes)} could not be parsed as records: damaged data, or writes torn by a power cut.`);
+  for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));
+}
+
+export const heal = remoteCommand('heal', 'rebuild missing or damaged shards, and confirm that all blobs are intact', {
+  takes: {
+    ...POOL,
+    '--watch': 'show progress until the heal ends',
+    '--cancel': 'cancel the running heal; it starts again when a disk returns',
+  },
+  help: `
+Rebuilds missing or damaged shards from the other shards of their blobs,
+starting with the most endangered blobs. A mounted pool does this automatically
+as soon as the disks allow. This command starts it now and reports its progress.
+
+At the end, heal counts all blobs. It succeeds only if every shard is in its
+place on a disk that is online. Otherwise it reports what is missing and exits
+with an error. "ostraka status" shows when the blobs were last counted.
+
+While the pool is in use, heal runs 20 % of the time. Blobs with no redundancy
+left are rebuilt at full speed.
+
+If the pool is not mounted, the command opens it and waits until heal ends.`,
+  examples: ['photos --watch'],
+  run: ({ context, output, open }, given) =>
+    open((client, opened) => {
+      const waits = waitsFor(given, opened);
+      return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
+        if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
+        if (job.state === 'cancelled') output.line('The heal was cancelled.');
+        // While a heal runs, `result` is that of the previous one.
+        if (!isActive(job) && job.result !== null) output.line(countText(job.result));
+        return printHealth(output, await requestHealth(client));
+      });
+    }),
+});
+
+/**
+ * Removes the failed disks that a heal has emptied, and returns a sentence about each. The daemon does that too, but only at its next
+ * periodic attempt. A command on another machine leaves it to the daemon, because its token need not allow it.
+ */
+export async function removeRebuiltDisks({ output, remote }: Context, client: Client): Promise<string[]> {
+  const removed: string[] = [];
+  for (const disk of remote ? [] : (await requestStatus(client)).disks)
+    if (disk.state === 'failed' && (await remove(client, output, disk)))
+      removed.push(`Disk ${disk.number} (${disk.path}) has left the pool, because all of its shards are rebuilt.`);
+  return removed;
+}
+
+async function remove(client: Client, output: Output, { number }: DiskReport): Promise<boolean> {
+  try {
+    return (await client.request({ verb: 'disk-remove', disk: String(number), force: false })).gone;
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    // ENOENT means that the daemon has removed the disk in the meantime.
+    if (code !== 'ENOENT') output.warning(`disk ${number} cannot leave the pool yet: ${message}`);
+    return code === 'ENOENT';
+  }
+}
+
+export const rebalance = remoteCommand('rebalance', 'move data until the disks are about equally full', {
+  takes: {
+    ...POOL,
+    '--watch': 'show progress until the rebalance ends',
+    ...RATE,
+    '--pause': 'pause the rebalance',
+    '--resume': 'resume a paused rebalance',
+    '--cancel': 'cancel the rebalance; data that was moved stays where it is',
+  },
+  help: `
+New data always favours the emptier disks. This command also moves existing data
+from fuller to emptier disks, until their fill levels differ by less than 5
+percentage points. Run it after "ostraka disk add", for example.
+
+Zones are respected, and redundancy is never reduced. The code and the zones may
+limit what can move, as when there are only as many disks as shards. The command
+then moves what it can and reports the levels.
+
+While the pool is in use, the rebalance runs 1 % of the time. Heal and drain
+have priority over it. It continues after an unmount or a crash. If the pool is
+not mounted, the command opens it and waits until the rebalance ends.`,
+  examples: ['photos --watch', 'photos --rate 50M', 'photos --cancel'],
+  run: ({ output, open }, given) =>
+    open((client, opened) =>
+      controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
+        if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
+        if (isActive(job) || job.result === null) return;
+        const { even, movedBytes, movedShards, levels } = job.result;
+        const state = even ? 'The disks are balanced' : 'The disks are as balanced as the code and the zones allow';
+        output.line(`${state}; ${formatBytes(movedBytes)} in ${plural(movedShards, 'shard was', 'shards were')} moved.`);
+        const rows = levels.map(({ disk, before, after }) => [disk, formatLevel(before), formatLevel(after)]);
+        output.table(['DISK', 'BEFORE', 'NOW'], rows, [0, 1, 2]);
+      }),
+    ),
+});

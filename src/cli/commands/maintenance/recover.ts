@@ -1,0 +1,425 @@
+/** `ostraka recover`: makes a pool writable again after it has lost most of its voters, or a cluster after it has lost its etcd. */
+import { writeFile } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { refuseMountedPool } from '../../../admin/client/pool-status.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { descriptorLimit, learnDescriptorLimit } from '../../../base/async/descriptors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { formatBytes } from '../../../base/values/size.js';
+import type { Folders } from '../../../config/folders.js';
+import { findDefinition, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { Progress } from '../../../durability/jobs/progress.js';
+import type { PartitionPlan, RecoveredCluster } from '../../../node/partition/recover-cluster.js';
+import {
+  discardUnknownData,
+  Recovery,
+  type RecoveryPlan,
+  type RecoveryReport,
+  type RecoverySource,
+  type RecoveryOptions,
+} from '../../../pool/offline/recover-pool.js';
+import { checkDescriptorLimit } from '../../../storage/segments/descriptor-budget.js';
+import { unlockToOpen } from '../../keys/unlock-pool.js';
+import { audited } from '../../shared/audited.js';
+import { command, type Session } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { hasUsed } from '../../shared/locked-pool.js';
+import { typedPaths, type Output } from '../../shared/output.js';
+import { needsConfirmation } from '../../shared/parameters.js';
+import { type Target, etcdOptions, findTarget, withEtcd } from '../cluster/etcd-options.js';
+
+/** How many affected files are printed. The full list of lost files is written to a file. */
+const SHOWN_FILES = 50;
+
+export const recover = command(
+  'recover',
+  "make a pool writable again after the permanent loss of most of its voters, or of a cluster's etcd",
+  {
+    takes: {
+      '<NAME>': 'the pool; it must not be mounted',
+      '--from-snapshot <FILE|latest>': 'restore this index backup or export, or the newest backup on the disks',
+      '--discard-unknown': 'accept an earlier recovery, and delete the data that it kept',
+      '--yes': 'make the change; without this option, only show the plan',
+      '--disk <ADDRESS...>': 'for a cluster that this machine has not joined: stores, as given to "cluster init"',
+      ...etcdOptions('for a cluster: the empty etcd, if it has other URLs than the lost one'),
+    },
+    help: `
+A pool accepts changes only with a majority of its voters. First try to bring
+back the missing disks, which loses nothing. "ostraka status NAME" lists them.
+
+If they are permanently lost, recover continues from the most up-to-date voter
+that remains, or from an index backup if that is newer. If no voter remains,
+--from-snapshot restores an index backup.
+
+Without --yes, the command only reports what may be lost. With --yes, it creates
+new voters, reads all disks to locate the data, and lists the files whose data
+is gone. The pool then frees no older data and lets nothing expire, until you
+accept the result with --discard-unknown.
+
+Example:
+  ostraka recover photos
+  ostraka recover photos --yes
+  ostraka recover photos --from-snapshot latest --yes
+  ostraka check photos
+  ostraka recover photos --discard-unknown --yes
+
+For a cluster:
+  If etcd is lost for good, stop all nodes, start an empty etcd, and run recover
+  on one node. It restores each partition from the newest checkpoint in the
+  stores, or from this node's replica if that is newer. Then join every node
+  again. On a machine that has not joined, give --etcd and --disk.
+
+  If etcd was restored from a snapshot, the cluster halts. Wait until "ostraka
+  cluster status" shows every node as halted, stop them all, and run recover on
+  one. Then start the nodes again.
+
+  ostraka recover big --etcd h4,h5,h6 --yes`,
+    async run({ context, folders, pool }, { fromSnapshot, discardUnknown, yes = false, ...given }) {
+      const definition = await findDefinition(folders, pool);
+      const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
+      if (hasOptions && definition !== undefined && definition.cluster === undefined)
+        refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
+      if (hasOptions && (discardUnknown || fromSnapshot !== undefined))
+        refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-snapshot');
+      if (discardUnknown) return discard(context, yes);
+      if (hasOptions || definition?.cluster !== undefined) {
+        if (fromSnapshot === undefined) return recoverWithoutEtcd(context, await findTarget(folders, pool, given), given.disk ?? [], yes);
+        throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-snapshot', {
+          hint: 'To return a partition to an index backup or export, use "ostraka index import".',
+        });
+      }
+      if (fromSnapshot === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
+      return recoverFrom(context, fromSnapshot === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromSnapshot) }, yes);
+    },
+  },
+);
+
+async function discard({ context, folders, output, pool }: Session, yes: boolean): Promise<void> {
+  const definition = await takePool(context);
+  if (await hasUsed(folders, pool, 'locks')) output.warning('this data may include the content of locked files that the index has lost.');
+  if (!yes) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
+  const kept = await withAccess(context, definition, (access) =>
+    audited(context, pool, 'discard-unknown', {}, () => discardUnknownData({ ...access, progress: quiet })),
+  );
+  output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
+  output.result({ pool, discarded: kept });
+}
+
+const quiet = (): void => undefined;
+
+/**
+ * Prepares for opening the pool's disks in this process.
+ * @throws OperatingError EBUSY if the pool is mounted or open for another command
+ */
+async function takePool({ folders, pool: name, title }: Session): Promise<PoolDefinition> {
+  const definition = await readDefinition(folders, name);
+  await refuseMountedPool(folders, definition);
+  // Other commands that find the disks locked show this title.
+  process.title = `ostraka ${title} ${name}`;
+  return definition;
+}
+
+type Access = Omit<RecoveryOptions, 'source' | 'progress'>;
+
+/** Unlocks the pool. If it is a partition of a cluster, this process leads it during `work`. */
+async function withAccess<T>(context: Context, definition: PoolDefinition, work: (access: Access) => Promise<T>): Promise<T> {
+  const { folders } = context;
+  const keys = await unlockToOpen(context, definition);
+  if (definition.cluster === undefined) return work({ folders, definition, keys, log: quiet });
+  const lead = await (await import('../../../node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
+  return work({ folders, definition, keys, log: quiet, environment: lead.environment }).finally(() => lead.release());
+}
+
+/** Plans a recovery and prints the plan. With `yes` it also carries it out. `index import` uses this too. */
+export async function recoverFrom(context: Session, source: RecoverySource, yes: boolean): Promise<void> {
+  const definition = await takePool(context);
+  await learnDescriptorLimit();
+  checkDescriptorLimit(descriptorLimit(), definition.members.length);
+  await withAccess(context, definition, (access) => recoverWith(context, access, source, yes));
+}
+
+async function recoverWith(context: Context, access: Access, source: RecoverySource, yes: boolean): Promise<void> {
+  const { folders, output } = context;
+  const { definition, keys } = access;
+  const { name } = definition;
+  const recovery = new Recovery({ ...access, source, progress: stepPrinter(output) });
+  const plan = await recovery.plan();
+  printPlan(output, plan);
+  for (const warning of plan.warnings) output.warning(`${warning}.`);
+  if (await hasUsed(folders, name, 'locks'))
+    output.warning('locks that were set after that position are lost, and so are newer locked files.');
+  if (await hasUsed(folders, name, 'snapshots')) output.warning('snapshots and holds that were made after that position are lost.');
+  if (!yes) {
+    await recovery.forget();
+    output.result(recoveryDocument(name, plan, undefined));
+    throw needsConfirmation('This is only the plan.');
+  }
+  // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
+  await refuseMountedPool(folders, await readDefinition(folders, name));
+  const report = await audited(context, name, source.kind === 'import' ? 'index-import' : 'recover', { source }, async (started) => {
+    await started();
+    return recovery.carryOut();
+  });
+  await recovery.forget();
+  await printReport(output, name, report, listPathOf(folders, name, keys));
+  output.result(recoveryDocument(name, plan, report));
+}
+
+/** @param report undefined if the plan was not carried out */
+function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryReport | undefined): unknown {
+  const { from, about, rows, voters, newVoters, warnings } = plan;
+  const { created, position, epoch } = about;
+  const losses = { discardedChanges: plan.givenUp, affectedFiles: typedPaths(plan.givenUpPaths) };
+  return {
+    pool,
+    plan: { source: from, created, position, epoch, rows, voters, newVoters, ...losses, warnings },
+    result: resultDocument(report),
+  };
+}
+
+const resultDocument = (report: Pick<RecoveryReport, 'lostFiles'> | undefined): unknown =>
+  report ? { ...report, lostFiles: typedPaths(report.lostFiles) } : null;
+
+function stepPrinter(output: Output): RecoveryOptions['progress'] {
+  let [last, counters] = ['', new Progress(systemClock)];
+  return (step, work) => {
+    const begins = step !== last;
+    if (begins) [last, counters] = [step, new Progress(systemClock)];
+    if (work === undefined) {
+      if (begins) output.note(step);
+      return;
+    }
+    counters.doneItems = work.done;
+    counters.totalItems = Math.max(work.total, work.done, 1);
+    output.progress(step, { fraction: work.done / counters.totalItems, secondsLeft: counters.secondsLeft });
+  };
+}
+
+function printPlan(output: Output, { from, about, rows, voters, newVoters, givenUp, givenUpPaths }: RecoveryPlan): void {
+  output.line(
+    `The index comes from ${from}: ${plural(rows, 'row')}, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
+  );
+  output.line('Current voters:');
+  for (const voter of voters) output.line(`  ${voter}`);
+  output.line('What may be lost:');
+  output.line('  - all changes after that position: newer files will be missing, and deleted files will reappear;');
+  output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails with EIO.');
+  if (givenUp > 0) {
+    output.line(
+      `${plural(givenUp, 'known change')} will be discarded, starting with one that needs data from the missing disks. This affects:`,
+    );
+    for (const path of typedPaths(givenUpPaths.slice(0, SHOWN_FILES))) output.line(`  ${path}`);
+    if (givenUpPaths.length > SHOWN_FILES) output.line(`  and ${givenUpPaths.length - SHOWN_FILES} more`);
+  }
+  if (newVoters) {
+    output.line('The available disks become the new voters. If the missing disks return, connect them together with the others.');
+    output.line('Never mount the pool from those disks alone: they would continue the old history.');
+  }
+  output.line('Data that belongs to no file is kept, and nothing expires, until you accept the result with --discard-unknown.');
+}
+
+/** Returns the file for the names of the lost files. An encrypted pool has no such file (I13), so all names are printed. */
+function listPathOf({ state }: Folders, pool: string, keys: Access['keys']): string | undefined {
+  return keys === undefined ? join(state, `recover-${pool}-lost-files.txt`) : undefined;
+}
+
+async function printReport(output: Output, name: string, report: RecoveryReport, listPath: string | undefined): Promise<void> {
+  const { colours } = output;
+  output.line();
+  output.line(colours.green(`Pool "${name}" can be mounted again.`));
+  output.line(
+    `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
+  );
+  await printLosses(output, name, report, listPath);
+  output.line(`Until you accept this state, deleting older files frees no space: ostraka recover ${name} --discard-unknown --yes`);
+}
+
+/** Prints what a recovery could not restore. */
+async function printLosses(
+  output: Output,
+  name: string,
+  report: Omit<RecoveryReport, 'rows' | 'setAside'> & Partial<Pick<RecoveryReport, 'setAside'>>,
+  listPath: string | undefined,
+): Promise<void> {
+  const { colours } = output;
+  if (report.endangeredBlobs > 0)
+    output.line(`${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; heal rebuilds them when the pool is mounted.`);
+  if (report.waitingBlobs > 0) output.line(`${plural(report.waitingBlobs, 'blob')} cannot be read until more disks are back.`);
+  if (report.unknownBlobs > 0)
+    output.line(
+      `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown --yes`,
+    );
+  if (report.setAside !== undefined && report.setAside.length > 0)
+    output.line(`The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`);
+  if (report.lostBlobCount === 0) return output.line('No file has lost data.');
+  const paths = typedPaths(report.lostFiles);
+  output.line(
+    colours.red(
+      `${plural(paths.length, 'file has', 'files have')} lost data (${plural(report.lostBlobCount, 'blob')}); reading it fails with EIO:`,
+    ),
+  );
+  for (const path of listPath === undefined ? paths : paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
+  if (listPath === undefined) return;
+  await writeFile(listPath, report.lostFiles.map((path) => `/${path}\n`).join(''), { mode: 0o600, encoding: 'latin1' });
+  output.line(`All of them are listed in ${listPath}`);
+}
+
+/** Two clusters on the same stores would free each other's data. */
+async function refuseRunning({ name, etcd, own }: Target): Promise<void> {
+  if (own === undefined || own.etcd.endpoints.join() === etcd.endpoints.join()) return;
+  const { findRegistry } = await import('../../../cluster/registry/registry.js');
+  const registry = await withEtcd({ name, etcd: own.etcd }, findRegistry).catch(ignoreFailure);
+  if (registry !== undefined && registry.alive.size > 0)
+    throw new OperatingError('EBUSY', `cluster "${name}" is still running on its earlier etcd`, {
+      hint: `Run "ostraka stop ${name}" on these nodes: ${[...registry.alive.keys()].join(', ')}`,
+    });
+}
+
+/** Restores a cluster whose etcd is lost or was rolled back. */
+async function recoverWithoutEtcd(context: Context, target: Target, disk: readonly string[], yes: boolean): Promise<void> {
+  const { folders, output } = context;
+  const { name } = target;
+  if (target.own === undefined && disk.length === 0)
+    throw new OperatingError('EINVAL', `this machine does not know the stores of cluster "${name}"`, { hint: 'Give them with --disk.' });
+  const { parseStoreDisks } = await import('../../../pool/members/store-disks.js');
+  const { takeLocalLock } = await import('../../../node/partition/local-lock.js');
+  const { planClusterRecovery, recoverCluster } = await import('../../../node/partition/recover-cluster.js');
+  const { unlockSlots } = await import('../../keys/find-key.js');
+  const disks = parseStoreDisks(disk, []).map(({ address }) => address);
+  await withEtcd(target, async (kv) => {
+    await refuseRunning(target);
+    const lock = await takeLocalLock(folders, name, 'node').catch((thrown: unknown) => {
+      if (!(thrown instanceof OperatingError) || thrown.code !== 'EBUSY') throw thrown;
+      throw new OperatingError('EBUSY', "this machine's node is running", { hint: `Run "ostraka stop ${name}" on every node first.` });
+    });
+    try {
+      const plans = await planClusterRecovery({
+        ...{ folders, name, kv, disks, log: () => undefined, progress: stepPrinter(output) },
+        unlock: async (definition, lists) => {
+          if (definition.encryption !== undefined) return (await unlockSlots(context, definition, lists)).keys;
+          if (context.keyFile !== undefined) throw new OperatingError('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
+          return undefined;
+        },
+      });
+      printClusterPlan(output, plans);
+      if (!yes) {
+        output.result(clusterDocument(name, plans, undefined));
+        throw needsConfirmation('This is only the plan.');
+      }
+      const recovered = await audited(context, name, 'recover', { etcd: target.etcd.endpoints }, async (started) => {
+        await started();
+        return recoverCluster(plans);
+      });
+      await printClusterReport(context, name, plans, recovered);
+      output.result(clusterDocument(name, plans, recovered));
+    } finally {
+      await lock.close();
+    }
+  });
+}
+
+const takenAt = ({ source }: PartitionPlan): string | null =>
+  source.checkpoint === undefined ? null : new Date(source.checkpoint.seconds * 1000).toISOString();
+
+function describeSource(plan: PartitionPlan): string {
+  const { kind, point } = plan.source;
+  const position = `log position ${point.position} of epoch ${point.epoch}`;
+  const taken = takenAt(plan);
+  if (kind === 'empty') return 'it has no checkpoint, so it will be empty';
+  if (kind === 'etcd') return `the log in etcd, at ${position}`;
+  if (kind === 'checkpoint') return `the checkpoint of ${taken ?? ''}, at ${position}`;
+  return `this machine's replica, at ${position}${taken === null ? '' : `, which is newer than the checkpoint of ${taken}`}`;
+}
+
+function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void {
+  const rolledBack = isRollback(plans);
+  if (rolledBack) output.line('etcd was rolled back to an older state. The newest state of each partition is:');
+  for (const [partition, plan] of plans.entries()) {
+    const { missed, forked } = plan.source;
+    const { missing, membership } = plan.recovery.found;
+    output.line(`Partition ${partition}: ${describeSource(plan)}.`);
+    if (forked)
+      output.warning(
+        `partition ${partition} was led again before the rollback was noticed, and has two histories. The longer one is restored. ` +
+          `To list the checkpoints of both afterwards, run: ostraka index import ${plan.recovery.found.definition.name} checkpoint:`,
+      );
+    if (missed !== undefined)
+      output.warning(
+        `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. A node that has not been rebooted may ` +
+          (rolledBack
+            ? 'have that. Start it, and wait until "ostraka cluster status" shows it as halted.'
+            : 'have that. Recover on that node.'),
+      );
+    for (const reason of plan.source.damaged) output.warning(`partition ${partition}: ${reason}`);
+    for (const reason of missing) output.warning(`a store cannot be read: ${reason}`);
+    if (missing.length > membership.m)
+      output.warning(`the ${missing.length} missing stores may hold a newer checkpoint of partition ${partition}.`);
+  }
+  output.line('What may be lost:');
+  output.line('  - all changes after these positions: newer objects, locks and users will be missing, and deleted ones will reappear;');
+  output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails;');
+  output.line(`  - ${rolledBack ? 'recent changes to ' : ''}the list of nodes, and the cluster's S3 settings.`);
+  if (!rolledBack)
+    output.line('A node that has not been rebooted has a replica, and may show later positions. Recover on the node with the latest.');
+  output.line('Every node must be stopped, and the lost etcd must never be started again. Data that belongs to no file is kept.');
+}
+
+const isRollback = (plans: readonly PartitionPlan[]): boolean => plans.some(({ rolledBack }) => rolledBack);
+
+async function printClusterReport(
+  context: Context,
+  name: string,
+  plans: readonly PartitionPlan[],
+  recovered: RecoveredCluster,
+): Promise<void> {
+  const { folders, output } = context;
+  for (const [partition, report] of recovered.partitions.entries()) {
+    const recovery = plans[partition]?.recovery;
+    const pool = recovery?.found.definition.name ?? name;
+    output.line();
+    output.line(`Partition ${partition} has ${plural(report.buckets.length, 'bucket')} and ${plural(report.blobs, 'blob')}.`);
+    await printLosses(output, pool, report, listPathOf(folders, pool, recovery?.keys));
+  }
+  for (const { bucket, partition } of recovered.shadowed)
+    output.warning(`bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`);
+  output.line();
+  output.line(
+    'Until you accept this state, nothing expires, and deleting older data frees no space. To accept it, stop all nodes and run:',
+  );
+  for (const { recovery } of plans) output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
+  output.line(output.colours.green(`Cluster "${name}" is restored.`));
+  if (isRollback(plans)) {
+    output.line(`Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`);
+    output.warning('the list of nodes and the S3 settings, such as the block on public access, are those of the snapshot. Check them.');
+    return;
+  }
+  output.line(`Run "ostraka cluster join ${name}" again on every node.`);
+  output.warning(
+    'the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".',
+  );
+}
+
+function clusterDocument(cluster: string, plans: readonly PartitionPlan[], recovered: RecoveredCluster | undefined): unknown {
+  const partitions = plans.map((plan, number) => {
+    const { kind, point, damaged, missed, forked } = plan.source;
+    const { definition, missing } = plan.recovery.found;
+    const report = recovered?.partitions[number];
+    return {
+      number,
+      pool: definition.name,
+      plan: {
+        source: kind,
+        checkpointCreated: takenAt(plan),
+        position: point.position,
+        epoch: point.epoch,
+        reachedPosition: (missed ?? point).position,
+        forked,
+        damaged,
+        missingStores: missing,
+      },
+      result: resultDocument(report),
+    };
+  });
+  return { cluster, rolledBack: isRollback(plans), partitions, hiddenBuckets: recovered?.shadowed ?? [] };
+}

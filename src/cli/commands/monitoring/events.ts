@@ -1,0 +1,82 @@
+/** `ostraka events`: prints the event history of a pool. It reads the history's file, so it needs no daemon and outlives a restart. */
+import { stat } from 'node:fs/promises';
+import type { Client } from '../../../admin/operations.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { ignoreFailure } from '../../../base/errors.js';
+import type { Folders } from '../../../config/folders.js';
+import { readDefinition } from '../../../config/pool-definition.js';
+import { type EventReport, EVENT_PAGE_MAX } from '../../../monitoring/api/event-report.js';
+import { eventFile, lastEventId, readEventState } from '../../../monitoring/events/event-store.js';
+import { EVENTS_MAX } from '../../../monitoring/events/limits.js';
+import { remoteCommand } from '../../shared/command.js';
+import type { Output } from '../../shared/output.js';
+import { POOL, parseLast } from '../../shared/parameters.js';
+import { formatTime } from '../../shared/values.js';
+
+const FOLLOW_POLL_MS = 250;
+/** The width of the longest severity. */
+const SEVERITY_COLUMNS = 8;
+
+export const events = remoteCommand('events', 'show what has happened to a pool', {
+  takes: {
+    ...POOL,
+    '--last <N>': { about: 'only the last N events', parse: parseLast },
+    '-f, --follow': 'keep printing new events',
+    '--json': 'print a JSON array or, with --follow, one object on each line',
+  },
+  help: `
+The history has the last ${EVENTS_MAX} events: disks that went offline or came back,
+damage and its repair, jobs, low space, an overdue scrub and changes of health.
+The pool need not be running. "ostraka alert" delivers events as they happen.`,
+  examples: ['photos', 'photos --last 10 --follow'],
+  async run({ folders, output, pool, remote }, { last = EVENTS_MAX, follow }) {
+    const next = remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool);
+    const all = await next();
+    const shown = all.slice(Math.max(0, all.length - last));
+    if (!follow && output.wantsJson) return output.json(shown);
+    if (!follow && all.length === 0) return output.line('No events have been recorded.');
+    for (const event of shown) print(output, event);
+    for (; follow && !output.readerGone; await systemClock.sleep(FOLLOW_POLL_MS)) {
+      for (const event of await next()) print(output, event);
+      await output.drained();
+    }
+  },
+});
+
+/** Returns the events that earlier calls have not returned. */
+type NewEvents = () => Promise<readonly EventReport[]>;
+
+async function storedEvents(folders: Folders, name: string): Promise<NewEvents> {
+  const pool = await readDefinition(folders, name);
+  let [version, known]: [string, Awaited<ReturnType<typeof readEventState>>?] = [''];
+  return async () => {
+    const found = await stat(eventFile(folders, pool)).catch(ignoreFailure);
+    // This ends the command if the pool was destroyed.
+    if (found === undefined) await readDefinition(folders, name);
+    const current = `${found?.ino} ${found?.mtimeMs} ${found?.size}`;
+    if (current === version) return [];
+    const state = await readEventState(folders, pool);
+    // A history that has begun again has new ids.
+    const after = known?.since === state.since ? lastEventId(known) : 0;
+    [version, known] = [current, state];
+    return state.events.filter(({ id }) => id > after);
+  };
+}
+
+function askedEvents(client: Client): NewEvents {
+  let after = 0;
+  const next: NewEvents = async () => {
+    const { items } = await client.request({ verb: 'events', after });
+    after = items.at(-1)?.id ?? after;
+    return items.length < EVENT_PAGE_MAX ? items : [...items, ...(await next())];
+  };
+  return next;
+}
+
+function print(output: Output, event: EventReport): void {
+  const { red, yellow, green } = output.colours;
+  const { time, severity, message, resolves } = event;
+  const [colour, word] = resolves !== null ? [green, 'resolved'] : [{ info: String, warning: yellow, critical: red }[severity], severity];
+  if (output.wantsJson) output.jsonLine(event);
+  else output.line(`${formatTime(time)}  ${colour(word.padEnd(SEVERITY_COLUMNS))}  ${message}`);
+}

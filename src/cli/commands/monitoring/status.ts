@@ -1,0 +1,235 @@
+/** `ostraka status` and `list`: show the disks, health and space of pools. */
+import { plural } from '../../../base/plural.js';
+import { formatCompressed } from '../../../base/values/compression.js';
+import { formatMicroseconds } from '../../../base/values/duration.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { readDefinition } from '../../../config/pool-definition.js';
+import { isActive } from '../../../durability/jobs/progress.js';
+import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
+import type { FrontEndReport } from '../../../monitoring/api/front-end-report.js';
+import { RELEASED_JOB_FIELDS } from '../../../monitoring/api/json.js';
+import type { S3Report } from '../../../monitoring/api/server-report.js';
+import { type StatusReport, jobOf, type JobReport } from '../../../monitoring/api/status-report.js';
+import { STALL_MS } from '../../../process/loop-delay.js';
+import { remoteCommand } from '../../shared/command.js';
+import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
+import { healthWord, allPools, statusOf } from '../../shared/health.js';
+import type { Output, Labelled } from '../../shared/output.js';
+import { uploadsText, classFields, printClassTable, diskCells, scheduleText, countText } from '../../shared/reports.js';
+import { formatSize, formatLevel, present, formatSince } from '../../shared/values.js';
+import { describeJob, lastRunText } from '../../shared/watch-job.js';
+
+export const status = remoteCommand('status', 'show the disks, health and space of a pool, or of all known pools', {
+  takes: {
+    '[NAME]': 'the pool',
+    '-v, --verbose': 'also show the FUSE connection, and the count and latency of each operation',
+    '--check': 'exit with a non-zero code unless every pool shown is healthy',
+    '--json': 'print JSON with stable field names; an array unless a pool is named',
+  },
+  help: `
+The disks are probed before the answer is given. Health is one of:
+  good        no problem was found
+  degraded    redundancy is reduced, or a fault needs attention
+  endangered  some data is damaged or incomplete, but can be read
+  failing     writes fail, or some data cannot be read
+  unknown     the pool is not mounted, and its disks show no problem
+
+With --check the exit code is 0 only if the health of every pool shown is good.
+It is 7 for any other health, and if no pool is known.`,
+  examples: ['photos', "photos --check >/dev/null || echo 'the pool needs attention'", 'photos --json | jq .problems'],
+  async run({ context, folders, output, remote }, { pool, verbose, check = false }) {
+    // With --check, a cluster or another machine that gives no answer counts as unhealthy.
+    const mayBeDown =
+      check && pool !== undefined && !remote ? (await readDefinition(folders, pool)).cluster !== undefined : check && remote !== undefined;
+    const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
+    const reports = await fetched.catch(failsCheck(mayBeDown));
+    if (check && !(reports.length > 0 && reports.every(({ health }) => health === 'good'))) process.exitCode ??= exitCodes.found.code;
+    output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
+    if (output.wantsJson) return;
+    if (reports.length === 0) output.paragraph(`No pools are defined. ${NO_POOLS}`);
+    for (const [index, report] of reports.entries()) {
+      if (index > 0) output.line();
+      print(output, report);
+      if (verbose) printFrontEnd(output, report.front_end);
+    }
+  },
+});
+
+export const list = remoteCommand('list', 'show the pools known on this machine, mounted or not', {
+  takes: {},
+  examples: [''],
+  async run({ context, folders, output }) {
+    const pools = (await allPools(context, false)).map(({ pool, state, work, code, disks, mountpoint, s3, health }) => {
+      return {
+        pool,
+        state,
+        work,
+        code,
+        disks: disks.filter(({ role }) => role === 'data').length,
+        mountpoint,
+        endpoint: s3?.endpoint ?? null,
+        health,
+      };
+    });
+    const rows = pools.map((each) => [each.pool, workText(each), each.code, each.disks, each.mountpoint, healthWord(output, each.health)]);
+    output.result(pools);
+    if (pools.length === 0) output.paragraph(`No pools are defined in ${folders.config}. ${NO_POOLS}`);
+    else output.table(['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT', 'HEALTH'], rows, [3]);
+  },
+});
+
+const NO_POOLS = 'Create one with "ostraka init", or add an existing one with "ostraka import".';
+
+const workText = ({ state, work }: Pick<StatusReport, 'state' | 'work'>): string => (work === null ? state : `${state} (${work} running)`);
+
+function stateText(report: StatusReport): string {
+  const { state, mountpoint } = report;
+  if (state === 'mounted') return `mounted at ${mountpoint ?? '?'}`;
+  if (state === 'served') return 'served without a mount';
+  if (state === 'read-only') return mountpoint === null ? 'read-only, served without a mount' : `read-only, mounted at ${mountpoint}`;
+  if (state === 'dead') return `its daemon died; the mount at ${mountpoint ?? '?'} is cleaned up by the next "ostraka mount"`;
+  return workText(report);
+}
+
+function print(output: Output, report: StatusReport): void {
+  const { colours } = output;
+  const { cluster, s3, console: web, log, classes, messages } = report;
+  output.fields({
+    pool: colours.bold(report.pool),
+    state: stateText(report),
+    health: report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health),
+    cluster: cluster && `${cluster.name}, partition ${cluster.partition} of ${cluster.partitions}, led by ${cluster.leader ?? 'no node'}`,
+    code: report.code,
+    encrypted: report.encrypted && 'yes',
+    ...(s3 && s3Fields(s3)),
+    console: web && (web.url ?? `enabled for ${web.listen}, not running${web.error === null ? '' : `: ${web.error}`}`),
+  });
+  if (log !== null)
+    output.fields({
+      space: `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
+      compression: compressionText(report),
+      ...snapshotFields(report),
+      uploads: uploadsText(report.uploads),
+      ...classFields(report),
+      objects: String(report.objects),
+      endangered: endangeredText(output, report),
+      counted: lastCountText(report),
+      log: `position ${log.position}, durable to ${log.durable_position}, epoch ${log.epoch}`,
+      daemon: `process ${report.daemon_pid ?? '?'}`,
+    });
+  printJobs(output, report.jobs);
+  for (const message of messages) output.field('', colours.yellow(message));
+  output.line();
+  if (classes && classes.length > 1) {
+    printClassTable(output, classes);
+    output.line();
+  }
+  printDisks(output, report);
+  const unreported = report.disks.filter(({ reason }) => reason !== null && !messages.some((message) => message.includes(reason)));
+  const footer = [
+    ...unreported.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
+    ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),
+  ];
+  if (footer.length > 0) output.line();
+  for (const line of footer) output.paragraph(line);
+}
+
+function printDisks(output: Output, { disks, voters, log }: StatusReport): void {
+  const hasGroups = disks.some(({ group }) => group);
+  const rows = disks.map((disk) => {
+    const { path, state, errors, hasSpace } = diskCells(output, disk);
+    const voter = voters.find((each) => each.path === disk.path)?.state;
+    const vote = voter === 'unknown' ? 'yes' : voter && output.colours[voter === 'online' ? 'green' : 'red'](voter);
+    const used = hasSpace && disk.role === 'data' && log !== null ? disk.used_bytes : null;
+    const sizes = [used, disk.shard_bytes, hasSpace ? disk.free_bytes : null].map(formatSize);
+    return [disk.number, path, state, ...sizes, formatLevel(disk.level), errors, vote, disk.zone, ...(hasGroups ? [disk.group] : [])];
+  });
+  const head = present('#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE', hasGroups && 'GROUP');
+  output.table(head, rows, [0, 3, 4, 5, 6, 7]);
+}
+
+const countsText = (counts: readonly (readonly [string, number])[]): string | false =>
+  counts.length > 0 && counts.map(([name, count]) => `${name.replaceAll('_', '-')} ${count}`).join(', ');
+
+/** Limits that have their defaults are left out. */
+export function s3Fields({ endpoint, listen, limits, trusted_proxies: proxies, load }: S3Report): Labelled {
+  const defaults = resolveLimits();
+  return {
+    s3: endpoint ?? `enabled for ${listen}, not running`,
+    's3 limits': countsText(LIMIT_NAMES.filter((name) => limits[name] !== defaults[name]).map((name) => [name, limits[name]])),
+    's3 proxies': proxies.length > 0 && proxies.join(', '),
+    's3 load': load && `${plural(load.connections, 'connection')}, ${plural(load.requests, 'request')} in flight`,
+    's3 refused': load && countsText(Object.entries(load.refusals).filter(([, count]) => count > 0)),
+  };
+}
+
+/** A pool that neither compresses nor holds compressed data has no such line. */
+function compressionText({ compression }: StatusReport): string | undefined {
+  if (!compression || (compression.setting === 'off' && !compression.compressed_blobs)) return undefined;
+  const { setting, content_bytes: content, stored_bytes: stored } = compression;
+  return content && stored ? `${setting}; ${formatCompressed(content, stored)}` : setting;
+}
+
+function snapshotFields({ snapshots }: StatusReport): Labelled {
+  const { count = 0, bytes = 0, deleting = 0, schedule } = snapshots ?? {};
+  const deleted = deleting === 0 ? '' : `; ${deleting} being deleted`;
+  return {
+    snapshots: count + deleting > 0 && `${count}, holding ${formatBytes(bytes)} of changed and deleted data${deleted}`,
+    schedule: schedule && `${scheduleText(schedule)} snapshots`,
+  };
+}
+
+function endangeredText({ colours }: Output, { endangered_blobs: blobs, problems }: StatusReport): string {
+  if (blobs > 0) return colours.red(`${plural(blobs, 'blob lacks', 'blobs lack')} shards`);
+  return problems.some(({ code }) => code === 'disks-missing') ? colours.red('every blob with a shard on an unavailable disk') : 'nothing';
+}
+
+function lastCountText(report: StatusReport): string {
+  const count = report.last_count;
+  if (count === null) return 'not yet ("ostraka heal" counts all blobs)';
+  const { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt } = count;
+  // An old count must not contradict what is known now.
+  if (whole && report.health !== 'good') return `${plural(blobs, 'blob')}, ${formatSince(countedAt)}`;
+  return countText({ whole, blobs, endangeredBlobs, outBlobs, damagedRows, countedAt });
+}
+
+/** Prints the active and failed jobs, and the outcome of the last scrub. */
+function printJobs(output: Output, jobs: readonly JobReport[]): void {
+  for (const job of jobs) {
+    if (isActive(job)) output.field(job.kind, describeJob(jobOf(job)));
+    else if (job.kind === 'scrub') output.field(job.kind, lastRunText(job));
+    else if (job.state === 'failed') output.field(job.kind, output.colours.yellow(`failed: ${job.message ?? ''}`));
+  }
+}
+
+const BARS = ' ▁▂▃▄▅▆▇█';
+
+/** Draws a histogram in one line, with a character for each power of two from 1 µs. A non-empty bucket is always visible. */
+export function histogramText(histogram: readonly number[]): string {
+  const most = Math.max(...histogram, 1);
+  return histogram.map((count) => BARS[count === 0 ? 0 : Math.max(1, Math.round((count / most) * (BARS.length - 1)))]).join('');
+}
+
+/** Prints what `--verbose` adds: the FUSE connection, and the count and latency of each operation. */
+function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): void {
+  output.line();
+  if (frontEnd === null) return output.line('Not mounted: no requests are served.');
+  const { binding, protocol, flags, flags_left: unused, requests, under_way: underWay, failures, loop_stalls: stalls } = frontEnd;
+  const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
+  const others = `${plural(frontEnd.interrupts, 'interrupt')}; ${plural(frontEnd.open_files, 'open file')}`;
+  output.fields({
+    binding,
+    protocol: protocol && `FUSE ${protocol} (the kernel supports ${frontEnd.kernel_protocol ?? 'an unknown version'})`,
+    flags: flags.join(', '),
+    'not used': unused.length > 0 && unused.join(', '),
+    requests: `${requests}, ${underWay} in progress, ${failures} failed, ${others}`,
+    stalls: stalls && `${stalls.count} of over ${STALL_MS} ms in the event loop, ${stalls.own} caused by its own work`,
+    refused: refused > 0 && output.colours.red(`${plural(refused, 'message')} to the kernel, which is a bug`),
+  });
+  output.line();
+  const rows = [...frontEnd.operations, { ...frontEnd.loop_delay, operation: 'event loop delay', failures: null }].map((each) => {
+    const durations = [each.p50_us, each.p99_us, each.max_us].map(formatMicroseconds);
+    return [each.operation, each.count, each.failures, ...durations, histogramText(each.histogram)];
+  });
+  output.table(['OPERATION', 'COUNT', 'FAILED', 'P50', 'P99', 'LONGEST', 'HISTOGRAM (1, 2, 4 … µs)'], rows, [1, 2, 3, 4, 5]);
+}

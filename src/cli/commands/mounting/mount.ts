@@ -1,0 +1,202 @@
+/** `ostraka mount` and `serve`: start the daemon of a pool. They return when it is usable or, in the foreground, when it exits. */
+import { readdir, stat } from 'node:fs/promises';
+import { join, resolve, sep } from 'node:path';
+import { refuseMountedPool } from '../../../admin/client/pool-status.js';
+import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { OperatingError, asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { shellWord } from '../../../base/printable.js';
+import type { Folders } from '../../../config/folders.js';
+import { mountOptionNames, parseMountOptions, mountOptionWarnings, splitMountOptions } from '../../../config/mount-options.js';
+import { readDefinition, definedPools, definitionPath, findDefinition } from '../../../config/pool-definition.js';
+import { BINDINGS } from '../../../frontend/api/mount.js';
+import { mountsAt } from '../../../frontend/fuse/mount-table.js';
+import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
+import { becomeDaemon, launchDaemon, SERVE, type Launched } from '../../../process/launch.js';
+import { serviceManagerOf } from '../../../process/service-manager.js';
+import { takeoverOf } from '../../../process/takeover.js';
+import { unlockPool, unlockService } from '../../keys/unlock-pool.js';
+import { command } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { POOL, append, fail } from '../../shared/parameters.js';
+import { pathResolver } from '../../shared/physical-path.js';
+import { present } from '../../shared/values.js';
+import { warnOfStart } from '../../shared/with-pool.js';
+
+export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
+  takes: {
+    ...POOL,
+    '<MOUNTPOINT>': 'an empty directory',
+    '--foreground': 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services',
+    '-o, --options <OPT,...>': { about: `mount options: ${mountOptionNames}`, collect: append, default: [] },
+    '--binding <NAME>': `the FUSE binding: ${BINDINGS.join(', ')} (docs/start/mounting.md lists the limits of the latter)`,
+  },
+  examples: ['photos /srv/photos', 'photos /srv/photos -o ro,allow_other'],
+  async run({ context, output, pool }, { mountpoint, foreground, options, binding }) {
+    const lists = present(...options, binding !== undefined && `binding=${binding}`);
+    // This process becomes the daemon, so that the service manager watches it directly. That returns only on failure.
+    if (isService(foreground)) throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, unlockService));
+    const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
+    if (foreground) return waitInForeground(launched);
+    output.line(`Pool "${pool}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`);
+    if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
+  },
+});
+
+export const serve = command('serve', 'run a pool without a mount, for S3; needs neither root nor FUSE', {
+  takes: { ...POOL, '--foreground': 'stay in the foreground, log to standard error, and stop on Ctrl-C; for services' },
+  help: `
+The daemon serves S3 as "ostraka s3 enable" has configured it, and does the same
+background work as for a mount. "ostraka stop" ends it. A mounted pool serves S3
+too, and does not need this command. In a cluster, it starts this
+machine's node.
+
+Example:
+  ostraka s3 enable photos
+  ostraka serve photos
+  ostraka stop photos`,
+  async run({ context, folders, output, pool }, { foreground = false }) {
+    const definition = await readDefinition(folders, pool);
+    const { cluster } = definition;
+    if (cluster !== undefined && cluster.partition !== 0)
+      fail(
+        'EINVAL',
+        `pool "${pool}" is a partition, which the node of its cluster serves`,
+        `Start the node with: ostraka serve ${cluster.name}`,
+      );
+    await refuseMountedPool(folders, definition);
+    const keys = await (isService(foreground) ? unlockService : unlockPool)(context, definition);
+    const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
+    if (isService(foreground)) throw await becomeDaemon(daemon);
+    const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
+    const { readOnlyReason = null, endpoint = null } = launched;
+    const warnings = present(...launched.messages, endpoint === null && `S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);
+    warnOfStart(output, { ...launched, messages: warnings });
+    output.line(endpoint === null ? `Pool "${pool}" is running without a mount.` : `Pool "${pool}" serves S3 at ${endpoint}`);
+    output.result({ pool, endpoint, read_only: readOnlyReason !== null, read_only_reason: readOnlyReason, warnings });
+    if (foreground) await waitInForeground(launched);
+  },
+});
+
+const isService = (foreground = false): boolean => foreground && serviceManagerOf(process.env, process.pid) !== undefined;
+
+interface CheckedMount {
+  readonly folders: Folders;
+  readonly pool: string;
+  readonly mountpoint: string;
+  readonly mountOptions: string;
+  readonly keys: PoolKeys | undefined;
+}
+
+function optionWarnings(lists: readonly string[]): string[] {
+  return mountOptionWarnings(lists, { root: mayMount(), byMount8: false });
+}
+
+/** Checks the options, the pool's state and the mount point before a daemon is started, and then unlocks an encrypted pool. */
+async function checkMount(
+  context: Context,
+  pool: string,
+  mountpoint: string,
+  optionLists: readonly string[],
+  unlock = unlockPool,
+): Promise<CheckedMount> {
+  const { folders, output } = context;
+  const { nonEmpty, keyFile } = parseMountOptions(optionLists);
+  context.keyFile ??= keyFile;
+  for (const warning of optionWarnings(optionLists)) output.warning(warning);
+  const definition = await readDefinition(folders, pool);
+  // A symbolic link may lead to the dead or waiting mount of an earlier daemon, which only the mount table can identify.
+  const { path: target } = await (await pathResolver())(resolve(mountpoint));
+  // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
+  if (takeoverOf(process.env, process.pid) === undefined) {
+    if (definition.cluster === undefined) await refuseMountedPool(folders, definition);
+    await checkMountpoint(target, nonEmpty);
+    await refuseOverDisks(folders, resolve(mountpoint), target);
+  }
+  // On a node of a cluster, only the partition's leader decrypts.
+  const keys = definition.cluster === undefined ? await unlock(context, definition) : undefined;
+  return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(','), keys };
+}
+
+/** Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is usable. */
+export async function mountPool(
+  context: Context,
+  name: string,
+  mountpoint: string,
+  optionLists: readonly string[],
+  mode: 'background' | 'foreground' | 'foreground with log file',
+): Promise<Launched> {
+  const { output } = context;
+  const checked = await checkMount(context, name, mountpoint, optionLists);
+  const launched = await launchDaemon({
+    ...checked,
+    foreground: mode !== 'background',
+    logsToFile: mode !== 'foreground',
+    progress: (text) => output.remark(text),
+  });
+  const readOnly = launched.readOnlyReason !== undefined || parseMountOptions(optionLists).readOnly;
+  warnOfStart(output, launched);
+  output.result({
+    pool: name,
+    mountpoint: checked.mountpoint,
+    endpoint: launched.endpoint ?? null,
+    read_only: readOnly,
+    read_only_reason: launched.readOnlyReason ?? null,
+    warnings: [...optionWarnings(optionLists), ...launched.messages],
+  });
+  return launched;
+}
+
+/** A mount hides the directories below it. Disks there would go offline, and an offline disk could not return. */
+async function refuseOverDisks(folders: Folders, path: string, physical: string): Promise<void> {
+  const inside = [path, physical].map((name) => join(name, sep));
+  for (const name of await definedPools(folders)) {
+    // A damaged definition must not keep other pools from being mounted.
+    const definition = await findDefinition(folders, name).catch(ignoreFailure);
+    // Paths are compared as text, because resolving a path on a hung disk would hang too.
+    const hidden = definition?.members.find(({ directory }) => inside.some((above) => join(directory, sep).startsWith(above)));
+    if (hidden !== undefined)
+      throw new OperatingError('EBUSY', `the mount would hide ${hidden.directory}, a disk of pool "${name}"`, {
+        path,
+        hint: `Choose a mount point that contains no disks. If that pool no longer exists, remove ${definitionPath(folders, name)}.`,
+      });
+  }
+}
+
+/** Requires an empty directory on which nothing is mounted. A dead daemon's mount is accepted, because the new daemon removes it. */
+async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
+  if (await isStaleMount(path)) return;
+  const mounted = (await mountsAt(path)).at(-1);
+  if (mounted !== undefined)
+    throw new OperatingError('EBUSY', `another file system is already mounted here (${mounted.type})`, {
+      path,
+      hint: 'Choose another mount point, or unmount that first.',
+    });
+  const hint = 'Give an empty directory.';
+  try {
+    if (!(await stat(path)).isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
+    if (nonEmpty || (await readdir(path)).length === 0) return;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT')
+      throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${shellWord(path)}` });
+    throw asOperatingError(error, { path });
+  }
+  throw new OperatingError('ENOTEMPTY', 'the mount point is not empty', {
+    path,
+    hint: 'Give an empty directory, or use -o nonempty to hide its contents while the pool is mounted.',
+  });
+}
+
+/**
+ * Forwards stop signals to the daemon and waits for it to exit.
+ * @throws OperatingError EIO unless it exits with 0
+ */
+export async function waitInForeground(launched: Launched): Promise<void> {
+  const stop = (): void => launched.stop();
+  process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGHUP', stop);
+  const how = await launched.ended;
+  if (how !== 0)
+    throw new OperatingError('EIO', `the daemon exited with ${how}`, {
+      path: launched.logPath,
+      hint: `See its ${launched.logPath === undefined ? 'messages above' : 'log'} for the cause. The next mount recovers the pool.`,
+    });
+}

@@ -1,0 +1,315 @@
+/**
+ * Generates the units that `ostraka systemd install` writes (the pool's service, a scrub service and its timer), and the fstab(5) line that
+ * can replace them. These are pure functions; `systemd.ts` writes and removes the files.
+ *
+ * The pool's service must have no setting that gives it a mount namespace of its own (ProtectSystem=, PrivateTmp=, PrivateDevices=,
+ * ReadOnlyPaths= and others), or no other process would see the mount. test/long/operations/systemd.test.ts checks this.
+ */
+import { Buffer } from 'node:buffer';
+import { dirname } from 'node:path';
+import { assert } from '../../../base/assert.js';
+import { DAEMON_NICE_STEPS } from '../../../base/limits.js';
+import { credentialName } from '../../keys/key-context.js';
+import { exitCodes } from '../../shared/exit-codes.js';
+
+/** Where the units of an encrypted pool find its key. Without any field, they rely on the pool's definition. */
+export interface UnitKey {
+  readonly file?: string;
+  /** The file of a credential that systemd-creds(1) has encrypted. */
+  readonly credential?: string;
+  /** The operator is expected to load the credential in a drop-in. */
+  readonly dropIn?: true;
+}
+
+export interface UnitOptions {
+  readonly pool: string;
+  /** An absolute path, or undefined to serve the pool without a mount. */
+  readonly mountpoint: string | undefined;
+  /** As for `-o`; may be empty. */
+  readonly mountOptions: string;
+  /** The mount points of the file systems that hold the disks. */
+  readonly diskMounts: readonly string[];
+  /** Some disks are S3 stores, so the pool needs the network. */
+  readonly stores?: boolean;
+  /** If the service is a node of a cluster: the pools of all partitions. */
+  readonly partitions?: readonly string[] | undefined;
+  /** The configuration and state directories. */
+  readonly folders: readonly string[];
+  /** Program and first arguments of the `ostraka` command. */
+  readonly command: readonly string[];
+  /** The environment variables that select Ostraka's directories and the credentials of stores. */
+  readonly environment: Readonly<Record<string, string>>;
+  /** When to scrub, as a calendar event of systemd.time(7). */
+  readonly scrubCalendar: string;
+  /** The units are for a user's service manager, where mounting goes through fusermount3. */
+  readonly user: boolean;
+  /** Present if the pool is encrypted, or may be. */
+  readonly key?: UnitKey | undefined;
+}
+
+export interface Unit {
+  readonly name: string;
+  readonly text: string;
+}
+
+/** Returns the names of a pool's units. */
+export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
+  return { service: `ostraka@${pool}.service`, scrub: `ostraka-scrub@${pool}.service`, timer: `ostraka-scrub@${pool}.timer` };
+}
+
+/** Returns all units of a pool, with the pool's service first. */
+export function unitsOf(options: UnitOptions): Unit[] {
+  const { service, scrub, timer } = unitNames(options.pool);
+  return [
+    { name: service, text: serviceText(options) },
+    { name: scrub, text: scrubText(options) },
+    { name: timer, text: timerText(options) },
+  ];
+}
+
+/** Quotes one word of a unit setting, with C escapes and with `%` specifiers disabled. */
+function quoted(word: string): string {
+  const escaped = word.replace(/[\\"]/g, '\\$&').replaceAll('\n', '\\n').replaceAll('%', '%%');
+  return /^[\w@/.,:=+-]+$/.test(word) ? word : `"${escaped}"`;
+}
+
+/** Quotes a command line. A dollar sign is doubled, because it would start a variable. */
+function commandLine(words: readonly string[]): string {
+  return words.map((word) => quoted(word).replaceAll('$', '$$$$')).join(' ');
+}
+
+/** Returns the name of the mount unit for a path, as `systemd-escape --path` does. */
+export function mountUnitName(path: string): string {
+  const trimmed = path.replace(/\/+/g, '/').replace(/^\/|\/$/g, '');
+  if (trimmed === '') return '-.mount';
+  const bytes = [...Buffer.from(trimmed)];
+  const escaped = bytes.map((byte, index) => {
+    const character = String.fromCharCode(byte);
+    if (character === '/') return '-';
+    const plain = /[A-Za-z0-9:_.]/.test(character) && !(character === '.' && index === 0);
+    return plain ? character : `\\x${byte.toString(16).padStart(2, '0')}`;
+  });
+  return `${escaped.join('')}.mount`;
+}
+
+/** Formats a list of paths. systemd removes quotes here but does not interpret escapes, so paths that would need them are omitted. */
+function pathList(paths: readonly string[]): string {
+  const words = [...new Set(paths)].filter((path) => !/["\n]/.test(path)).map((path) => path.replaceAll('%', '%%'));
+  return words.map((path) => (/[\s']/.test(path) ? `"${path}"` : path)).join(' ');
+}
+
+function lines(...text: (string | readonly string[])[]): string {
+  return text.flat().join('\n') + '\n';
+}
+
+function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
+  return [
+    `# ${what} of the Ostraka pool "${pool}", ${mountpoint === undefined ? 'served without a mount' : `mounted at ${JSON.stringify(mountpoint)}`}.`,
+    '# "ostraka systemd install" overwrites this file. Put your own settings in a drop-in ("systemctl edit").',
+  ];
+}
+
+/** Returns the [Unit] settings that order the unit after the mounts it needs. */
+function mounts({ diskMounts, folders, mountpoint, stores }: UnitOptions): string[] {
+  const units = [...new Set(diskMounts.map(mountUnitName)), ...(stores === true ? ['network-online.target'] : [])];
+  return [
+    `RequiresMountsFor=${pathList(mountpoint === undefined ? folders : [...folders, dirname(mountpoint)])}`,
+    // Unit names are already escaped, and need no quoting.
+    ...units.flatMap((unit) => [`Wants=${unit}`, `After=${unit}`]),
+  ];
+}
+
+function environmentLines({ environment }: UnitOptions): string[] {
+  return Object.entries(environment).map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}`);
+}
+
+/** Returns the [Service] settings that load the credential of an encrypted pool. */
+function credentialLines({ pool, key }: UnitOptions): string[] {
+  if (key?.credential === undefined && key?.dropIn !== true) return [];
+  const name = credentialName(pool);
+  return [
+    '# With this empty default, systemd runs the command even if the file of the credential is missing.',
+    `SetCredential=${name}:\\n`,
+    ...(key.credential === undefined ? [] : [`LoadCredentialEncrypted=${name}:${key.credential.replaceAll('%', '%%')}`]),
+  ];
+}
+
+function keyArguments({ key }: UnitOptions): string[] {
+  return key?.file === undefined ? [] : ['--key-file', key.file];
+}
+
+/**
+ * Returns the [Service] settings that remove the privileges the daemon does not need.
+ * @param network the daemon may serve S3, which can be enabled while it runs
+ */
+function hardening(user: boolean, network: boolean): string[] {
+  if (user)
+    return [
+      '# A user mounts through the setuid program fusermount3, so NoNewPrivileges= and the settings that imply it cannot be used.',
+      'UMask=0077',
+      'LimitCORE=0',
+    ];
+  return [
+    '# Do not add settings that imply a mount namespace (ProtectSystem=, PrivateTmp=, ReadOnlyPaths= and the like): no other',
+    '# process would see the mount. MemoryDenyWriteExecute= would stop the JavaScript engine.',
+    'NoNewPrivileges=yes',
+    '# Needed to mount, to access disks of any owner, to avoid deadlocks in memory reclaim, and to use the blocks reserved for root.',
+    'CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_RESOURCE',
+    ...(network ? ['# Needed to serve S3 on a port below 1024.', 'CapabilityBoundingSet=CAP_NET_BIND_SERVICE'] : []),
+    '# The thread that answers requests runs at a higher priority than the I/O threads.',
+    `LimitNICE=-${DAEMON_NICE_STEPS}`,
+    '# Webhooks need the network. sendmail, smartctl and alert commands run as transient services, without these restrictions.',
+    'RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6',
+    'RestrictNamespaces=yes',
+    'RestrictRealtime=yes',
+    'RestrictSUIDSGID=yes',
+    'LockPersonality=yes',
+    'KeyringMode=private',
+    'SystemCallArchitectures=native',
+    'SystemCallFilter=@system-service @mount',
+    'SystemCallErrorNumber=EPERM',
+    'DevicePolicy=closed',
+    'DeviceAllow=/dev/fuse rw',
+    'UMask=0077',
+    '# A core dump would contain file data.',
+    'LimitCORE=0',
+  ];
+}
+
+function serviceText(options: UnitOptions): string {
+  const { pool, mountpoint, mountOptions, command, user } = options;
+  const verb = mountpoint === undefined ? ['serve', pool] : ['mount', pool, mountpoint];
+  const start = [...command, ...verb, '--foreground', ...(mountOptions === '' ? [] : ['-o', mountOptions]), ...keyArguments(options)];
+  return lines(
+    head(options, 'The service'),
+    '[Unit]',
+    `Description=Ostraka pool ${pool}`,
+    '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
+    '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
+    mounts(options),
+    options.partitions === undefined
+      ? []
+      : ['# A node hands its partitions over while a local member of etcd still runs.', 'After=etcd.service'],
+    options.stores === true
+      ? []
+      : '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
+    '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
+    'StartLimitIntervalSec=10min',
+    'StartLimitBurst=5',
+    '',
+    '[Service]',
+    '# The command becomes the daemon, so the main process is the one that notifies systemd.',
+    'Type=notify',
+    'NotifyAccess=main',
+    environmentLines(options),
+    credentialLines(options),
+    '# Stop a scrub that has opened the unmounted pool. If it does not release the disks in time, the next start attempt succeeds.',
+    `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
+    `ExecStart=${commandLine(start)}`,
+    '# The unmount returns when everything is durable. It fails while files are open; SIGTERM then gives programs ten seconds.',
+    `ExecStop=-${commandLine([...command, options.partitions === undefined ? 'unmount' : 'stop', pool])}`,
+    '# This reports a crash or a failed start to the receivers of "ostraka alert". It does not wait for them.',
+    `ExecStopPost=-${commandLine([...command, 'alert', 'service-ended', pool])}`,
+    '# The daemon extends this timeout for each slow step.',
+    'TimeoutStartSec=10min',
+    '# A stop makes the latest changes durable. Cutting it short can lose them only if the machine also shuts down.',
+    'TimeoutStopSec=5min',
+    '# The daemon pings the watchdog only after a request has passed through the mount. A hung disk can delay that by 30 seconds.',
+    'WatchdogSec=3min',
+    'WatchdogSignal=SIGKILL',
+    '# The next start recovers from any crash. An unmount by another program is not a failure.',
+    'Restart=on-failure',
+    'RestartSec=1s',
+    '# systemd keeps the FUSE connection, so that the mount survives a crash and programs wait for the next daemon (Linux 6.9 or later).',
+    options.key === undefined
+      ? 'FileDescriptorStoreMax=1'
+      : [
+          '# It also keeps the master key of an encrypted pool until the service stops.',
+          'FileDescriptorStoreMax=2',
+          '# A missing or wrong key has this exit code, and another start would not help.',
+          `RestartPreventExitStatus=${exitCodes.permission.code}`,
+        ],
+    '# The installed version takes over, and the mount and its open files are kept.',
+    `ExecReload=${commandLine([...command, 'restart', pool])}`,
+    '# A helper that waits on the mount cannot be killed and exits only when the next daemon serves it, so systemd must not wait for it.',
+    'KillMode=process',
+    '# Three threads for each disk, plus those that hang on a dead disk.',
+    'TasksMax=2048',
+    ...(user ? [] : ['# When memory runs out, kill other processes first.', 'OOMScoreAdjust=-900']),
+    hardening(user, true),
+    '',
+    '[Install]',
+    `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,
+  );
+}
+
+function scrubText(options: UnitOptions): string {
+  const { pool, command, user } = options;
+  const { service, timer } = unitNames(pool);
+  return lines(
+    head(options, 'The scrub'),
+    `# ${timer} starts it.`,
+    '[Unit]',
+    `Description=Scrub of Ostraka pool ${pool}`,
+    '# At boot the pool must start first, or it would find its disks locked by the scrub.',
+    `After=${service}`,
+    mounts(options),
+    '',
+    '[Service]',
+    'Type=oneshot',
+    environmentLines(options),
+    credentialLines(options),
+    options.partitions === undefined
+      ? `ExecStart=${commandLine([...command, 'scrub', pool, '--watch', ...keyArguments(options)])}`
+      : [
+          '# Each node scrubs the partitions that it leads. Damage in one does not keep the others from being scrubbed, and raises an alert.',
+          ...options.partitions.map((each) => `ExecStart=-${commandLine([...command, 'scrub', each, '--watch', '--if-leader'])}`),
+        ],
+    `# Stopping this unit does not stop the scrub of a mounted pool. Use "ostraka scrub ${pool} --pause" for that.`,
+    'TimeoutStartSec=infinity',
+    'TimeoutStopSec=5min',
+    '# These apply only if the pool is not mounted. The daemon of a mounted pool runs the scrub itself, and yields to other I/O.',
+    'Nice=19',
+    'CPUSchedulingPolicy=idle',
+    'IOSchedulingClass=idle',
+    hardening(user, false),
+  );
+}
+
+function timerText(options: UnitOptions): string {
+  return lines(
+    head(options, 'The scrub timer'),
+    '[Unit]',
+    `Description=Periodic scrub of Ostraka pool ${options.pool}`,
+    '',
+    '[Timer]',
+    `OnCalendar=${options.scrubCalendar}`,
+    '# Catch up on a run that was missed while the machine was off.',
+    'Persistent=true',
+    '# Spread the scrubs of different pools and machines over time.',
+    'RandomizedDelaySec=6h',
+    'AccuracySec=1min',
+    '',
+    '[Install]',
+    'WantedBy=timers.target',
+  );
+}
+
+/** Returns the fstab(5) line that mounts the pool at boot without a service. */
+export function fstabLine({ pool, mountpoint, mountOptions, diskMounts, key, stores }: UnitOptions): string {
+  assert(mountpoint !== undefined, 'a line of fstab has a mount point');
+  const field = (text: string): string =>
+    text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
+  // A comma would end the option.
+  const after = [...new Set(diskMounts)].filter((path) => !path.includes(',')).map((path) => `x-systemd.after=${path}`);
+  const keyFile = key?.file === undefined ? [] : [`key-file=${key.file.includes(',') ? `"${key.file}"` : key.file}`];
+  const options = [
+    mountOptions === '' ? 'defaults' : mountOptions,
+    ...keyFile,
+    ...(stores === true ? ['_netdev'] : []),
+    'nofail',
+    'x-systemd.mount-timeout=10min',
+    ...after,
+  ].join(',');
+  return [pool, mountpoint, 'ostraka', options, '0', '0'].map(field).join(' ');
+}

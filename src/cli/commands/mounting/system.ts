@@ -1,0 +1,105 @@
+/** What the commands that install Ostraka on a machine, or run its programs, share. */
+import { spawn } from 'node:child_process';
+import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import { join, resolve, dirname, isAbsolute, normalize } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { DEBIAN_COMMAND, isDebianPackage } from '../../../base/debian-layout.js';
+import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
+import { ownUid } from '../../../config/folders.js';
+import type { PhysicalPath } from '../../shared/physical-path.js';
+
+/** How much of a failed program's standard error is kept for the message. */
+const STDERR_CHARACTERS_MAX = 2000;
+
+/**
+ * Runs a program without a shell, and resolves if it exits with 0.
+ * Its error output is shown only if it fails, and its standard output never.
+ * @throws OperatingError EIO with the program's error output; ENOENT if the program does not exist
+ */
+export function runProgram(program: string, args: readonly string[], hint?: string): Promise<void> {
+  return new Promise((done, reject) => {
+    const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'] });
+    let stderr = '';
+    child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARACTERS_MAX)));
+    child.on('error', (error) => reject(asOperatingError(error, { path: program })));
+    child.on('close', (code, signal) => {
+      const cause = stderr.trim().replace(/\s*\n\s*/g, ' ') || `it exited with ${code ?? signal ?? '?'}`;
+      if (code === 0) done();
+      else reject(new OperatingError('EIO', `${program} ${args.join(' ')}: ${cause}`, { hint }));
+    });
+  });
+}
+
+/** Returns the words that run this installation of `ostraka`. */
+export function ownCommand(): string[] {
+  return isDebianPackage ? [DEBIAN_COMMAND] : [process.execPath, fileURLToPath(new URL('../../main.js', import.meta.url))];
+}
+
+export async function replaceFile(path: string, text: string, mode: number): Promise<void> {
+  const temporary = `${path}.${process.pid}.new`;
+  try {
+    await mkdir(dirname(path), { recursive: true });
+    await writeFile(temporary, text);
+    await chmod(temporary, mode);
+    await rename(temporary, path);
+  } catch (error) {
+    await rm(temporary, { force: true }).catch(ignoreFailure);
+    throw asOperatingError(error, { path });
+  }
+}
+
+export function unitFolder(given: string | undefined): string {
+  if (given !== undefined) return resolve(given);
+  return ownUid() === 0 ? '/etc/systemd/system' : join(userFolder('XDG_CONFIG_HOME', '.config'), 'systemd', 'user');
+}
+
+/** Returns one of the user's XDG base directories. @param usual its default, below the home directory */
+export function userFolder(variable: string, usual: string): string {
+  const value = process.env[variable];
+  return value !== undefined && isAbsolute(value) ? value : join(homedir(), usual);
+}
+
+/** A file that cannot be read counts as empty. */
+export const readText = (path: string): Promise<string> => readFile(path, 'utf8').catch(orElse(''));
+
+interface FstabLine {
+  readonly source: string;
+  readonly mountpoint: string;
+  readonly options: readonly string[];
+}
+
+/** Parses fstab(5). Mount points lose a trailing slash. */
+export function fstabLines(text: string): FstabLine[] {
+  const lines: FstabLine[] = [];
+  for (const line of text.split('\n')) {
+    const [source = '', mountpoint, , options = ''] = line.trim().split(/[ \t]+/);
+    if (source === '' || source.startsWith('#') || mountpoint === undefined) continue;
+    const path = mountpoint.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
+    lines.push({ source, mountpoint: normalize(path).replace(/(?<=.)\/$/, ''), options: options.split(',') });
+  }
+  return lines;
+}
+
+/** Parses fstab(5) into a map from mount point to options. */
+export function fstabEntries(text: string): Map<string, readonly string[]> {
+  return new Map(fstabLines(text).map(({ mountpoint, options }) => [mountpoint, options]));
+}
+
+/**
+ * Returns the mount points that are mounted or listed in fstab, except the root, on the way to each disk and to each symbolic link that
+ * leads there. If a disk has none, its own directory is returned: it may be a plain directory, or a mount point that another program manages.
+ */
+export function mountsToWaitFor(
+  disks: readonly PhysicalPath[],
+  mounted: ReadonlySet<string>,
+  fstab: ReadonlyMap<string, unknown>,
+): string[] {
+  const mountsAbove = (path: string): string[] =>
+    path === '/' ? [] : [...mountsAbove(dirname(path)), ...(mounted.has(path) || fstab.has(path) ? [path] : [])];
+  const found = disks.flatMap(({ path, links }) => {
+    const own = mountsAbove(path);
+    return [...links.flatMap((link) => mountsAbove(dirname(link))), ...(own.length === 0 ? [path] : own)];
+  });
+  return [...new Set(found)];
+}

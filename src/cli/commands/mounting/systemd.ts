@@ -1,0 +1,306 @@
+/** `ostraka systemd`: installs and removes the units with which systemd mounts a pool at boot, restarts its daemon and scrubs it. */
+import { readFile, rm, stat } from 'node:fs/promises';
+import { resolve, dirname, isAbsolute, join } from 'node:path';
+import { systemClock } from '../../../base/async/clock.js';
+import { crashOnBug, OperatingError, orElse, ignoreFailure } from '../../../base/errors.js';
+import { printable, shellWord } from '../../../base/printable.js';
+import { checkCalendar } from '../../../base/values/calendar.js';
+import { partitionName } from '../../../cluster/api/partition-name.js';
+import { ownUid, type Folders, exists } from '../../../config/folders.js';
+import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../config/mount-options.js';
+import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
+import { mountTable } from '../../../frontend/fuse/mount-table.js';
+import { credentialName } from '../../keys/key-context.js';
+import { checkKeyFilePlace, pathToRemember, placesOf } from '../../keys/read-secret.js';
+import { unlockPool } from '../../keys/unlock-pool.js';
+import { beginAction } from '../../shared/audited.js';
+import { noun, command } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { POOL, append, fail } from '../../shared/parameters.js';
+import { pathResolver, type PhysicalPath } from '../../shared/physical-path.js';
+import { installHelpers, HELPER_FOLDER } from './install-helper.js';
+import { unitsOf, unitNames, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
+import { unitFolder, replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText, runProgram } from './system.js';
+
+const FILE_VARIABLES = ['AWS_SHARED_CREDENTIALS_FILE', 'AWS_CONFIG_FILE', 'NODE_EXTRA_CA_CERTS'];
+/** The service must use the same directories as this command. */
+const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
+const OTHER_VARIABLES = ['AWS_PROFILE', 'AWS_EC2_METADATA_DISABLED'];
+
+export const systemd = noun(
+  'systemd',
+  'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly',
+  { examples: ['install photos /srv/photos --enable'] },
+  [
+    command('install', "write the units for a pool and its scrub; run it again after the pool's disks change", {
+      takes: {
+        ...POOL,
+        '[MOUNTPOINT]': 'an empty directory; required unless --serve is given',
+        '--serve': 'run the pool without a mount, as "ostraka serve" does',
+        '-o, --options <OPT,...>': { about: 'mount options, as for "ostraka mount"', collect: append, default: [] },
+        '--print': 'print the units instead of writing them',
+        '--enable': 'start the service now and at every boot',
+        '--unit-dir <DIR>': 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
+        '--scrub <CALENDAR>': { about: 'when to scrub, as a calendar event of systemd.time(7)', default: 'monthly' },
+        '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
+      },
+      help: `
+Run as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and
+lines in /etc/fstab work.
+
+Example:
+  ostraka systemd install photos /srv/photos --enable
+  systemctl status ostraka@photos
+  journalctl -u ostraka@photos`,
+      async run({ context, output, pool }, { mountpoint, serve, print, enable = false, unitDir, ...given }) {
+        if (!serve && mountpoint === undefined)
+          fail('EINVAL', 'no mount point is given', 'Give MOUNTPOINT, or --serve to run the pool without a mount.');
+        if (serve && (mountpoint !== undefined || given.options.length > 0))
+          fail('EINVAL', '--serve takes no mount point and no mount options', 'A mounted pool serves S3 too.');
+        warnOfOptions(context, given.options, false);
+        const options = await unitOptions(context, pool, mountpoint, given);
+        const folder = unitFolder(unitDir);
+        const units = unitsOf(options).map(({ name, text }) => ({ path: join(folder, name), text }));
+        const result = { pool, mountpoint: options.mountpoint ?? null, units };
+        if (print) {
+          output.fileText(units.map(({ path, text }) => `# ${printable(path)}\n${text.trimEnd()}`).join('\n\n'));
+          return output.result({ ...result, written: [], enabled: false });
+        }
+        if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
+        for (const { path, text } of units) {
+          await replaceFile(path, text, 0o644);
+          output.line(`wrote ${path}`);
+        }
+        await beginAction(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint })('ok');
+        const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
+        for (const path of helpers) output.line(`wrote ${path}`);
+        const entries = await fstab(await pathResolver());
+        for (const path of options.diskMounts)
+          if (entries.get(path)?.includes('nofail') === false)
+            output.warning(
+              `${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`,
+            );
+        const { service, timer } = unitNames(pool);
+        const start = ['enable', '--now', service, timer];
+        if (await isManaged()) await systemctl(['daemon-reload']);
+        else if (enable)
+          fail(
+            'ENOTCONN',
+            'systemd is not running, so nothing was enabled',
+            'The units were written. Enable them once systemd is running.',
+          );
+        if (enable) {
+          await systemctl(start);
+          output.line(`Pool "${pool}" is ${serve ? 'served' : `mounted at ${options.mountpoint}`}, now and at every boot.`);
+        } else output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
+        output.result({ ...result, written: [...units.map(({ path }) => path), ...helpers], enabled: enable });
+      },
+    }),
+    command('uninstall', "stop the service, unmount the pool and remove its units; the pool's data is kept", {
+      takes: { ...POOL, '--unit-dir <DIR>': 'the directory that holds the units' },
+      examples: ['photos'],
+      run: ({ context, pool }, { unitDir }) => uninstall(context, pool, unitDir),
+    }),
+    command('fstab', 'print the /etc/fstab line that mounts a pool at boot without a service', {
+      takes: {
+        ...POOL,
+        '<MOUNTPOINT>': 'an empty directory',
+        '-o, --options <OPT,...>': { about: 'mount options', collect: append, default: [] },
+      },
+      help: `
+Example:
+  ostraka install-helper
+  ostraka systemd fstab photos /srv/photos >>/etc/fstab`,
+      async run({ context, output, pool }, { mountpoint, options }) {
+        warnOfOptions(context, options, true);
+        const line = fstabLine(await unitOptions(context, pool, mountpoint, { options, scrub: 'monthly' }));
+        output.fileText(line);
+        output.result({ pool, mountpoint: resolve(mountpoint), line });
+      },
+    }),
+  ],
+);
+
+/** Returns those of the environment variables that are set, with their values converted. */
+function variables(names: readonly string[], convert: (value: string) => string): Record<string, string> {
+  return Object.fromEntries(names.flatMap((name) => (process.env[name] ? [[name, convert(process.env[name])]] : [])));
+}
+
+/** Returns the variables with which the service finds the credentials of its stores. Keys stay out, because every user can read a unit. */
+function storeVariables({ output }: Context): Record<string, string> {
+  if (process.env.AWS_SECRET_ACCESS_KEY)
+    output.warning('the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Put them into ~/.aws/credentials.');
+  return {
+    ...variables(FILE_VARIABLES, (value) => (value.startsWith('~/') ? value : resolve(value))),
+    ...variables(OTHER_VARIABLES, String),
+  };
+}
+
+function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: boolean): void {
+  output.warnings(mountOptionWarnings(lists, { root: ownUid() === 0 || byMount8, byMount8 }));
+}
+
+async function unitOptions(
+  context: Context,
+  pool: string,
+  mountpoint: string | undefined,
+  { options: optionLists, scrub: scrubCalendar, credential }: { options: string[]; scrub: string; credential?: string },
+): Promise<UnitOptions> {
+  const { folders } = context;
+  await checkScrubCalendar(scrubCalendar);
+  const physical = await pathResolver();
+  const definition = await readDefinition(folders, pool);
+  context.keyFile ??= parseMountOptions(optionLists).keyFile;
+  const key = await unitKeyOf(context, definition, credential);
+  const places = definition.members.map(({ directory }) => directory);
+  const stores = places.some(isStoreAddress);
+  const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
+  const [mounted, listed] = [new Set((await mountTable()).map((each) => each.mountpoint)), await fstab(physical)];
+  // The file system of the key is wanted like those of the disks.
+  const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
+  const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
+  const keyMounts = mountsToWaitFor(keyPlaces, mounted, listed).filter((path) => mounted.has(path) || listed.has(path));
+  const real = async (path: string): Promise<string> => (await physical(path)).path;
+  // RequiresMountsFor= does not follow symbolic links.
+  const behindLinks = [await real(folders.config), await real(folders.state)];
+  if (mountpoint !== undefined) behindLinks.push(dirname(await real(resolve(mountpoint))));
+  return {
+    pool,
+    mountpoint: mountpoint === undefined ? undefined : resolve(mountpoint),
+    mountOptions: splitMountOptions(optionLists)
+      .filter((option) => parseMountOptions([option]).keyFile === undefined)
+      .join(','),
+    diskMounts: [...new Set([...mountsToWaitFor(disks, mounted, listed), ...keyMounts])],
+    folders: [folders.config, folders.state, ...behindLinks],
+    command: ownCommand(),
+    environment: { ...variables(FOLDER_VARIABLES, (value) => resolve(value)), ...(stores && storeVariables(context)) },
+    stores,
+    partitions: await partitionPools(folders, definition, mountpoint),
+    scrubCalendar: scrubCalendar.trim(),
+    user: ownUid() !== 0,
+    key,
+  };
+}
+
+/** Returns the pools of a cluster, or undefined for any other pool. @throws OperatingError EINVAL unless the unit would run the node */
+async function partitionPools(
+  folders: Folders,
+  { cluster }: PoolDefinition,
+  mountpoint: string | undefined,
+): Promise<string[] | undefined> {
+  if (cluster === undefined) return undefined;
+  if (cluster.partition !== 0 || mountpoint !== undefined)
+    throw new OperatingError('EINVAL', 'the service of a cluster runs its node, for all partitions and without a mount point', {
+      hint: `Run: ostraka systemd install ${cluster.name} --serve`,
+    });
+  const [defined, pools] = [await definedPools(folders), [cluster.name]];
+  while (defined.includes(partitionName(cluster.name, pools.length))) pools.push(partitionName(cluster.name, pools.length));
+  return pools;
+}
+
+/** Returns the options of each mount point in fstab(5). systemd names a mount unit after the path without symbolic links. */
+async function fstab(physical: (path: string) => Promise<PhysicalPath>): Promise<ReadonlyMap<string, readonly string[]>> {
+  const entries = [...fstabEntries(await readText('/etc/fstab'))].filter(([path]) => isAbsolute(path));
+  return new Map(await Promise.all(entries.map(async ([path, options]) => [(await physical(path)).path, options] as const)));
+}
+
+async function checkDirectory(path: string): Promise<void> {
+  const found = await stat(path).catch((error: unknown) => {
+    crashOnBug(error);
+    throw new OperatingError('ENOENT', 'the mount point does not exist', {
+      path,
+      hint: `Create it first: mkdir -p ${shellWord(path)}`,
+      cause: error,
+    });
+  });
+  if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path });
+}
+
+async function uninstall(context: Context, name: string, unitDir: string | undefined): Promise<void> {
+  const { output } = context;
+  checkPoolName(name);
+  const folder = unitFolder(unitDir);
+  const { service, scrub, timer } = unitNames(name);
+  const there: string[] = [];
+  for (const unit of [timer, scrub, service]) if (await stat(join(folder, unit)).catch(ignoreFailure)) there.push(unit);
+  if (there.length === 0)
+    throw new OperatingError('ENOENT', `no units of pool "${name}" are installed`, {
+      path: folder,
+      hint: 'If they are in another directory, give it with --unit-dir.',
+    });
+  const managed = await isManaged();
+  // The timer goes first, so that it cannot start a unit that was just stopped.
+  if (managed) for (const unit of there) await systemctl(unit === scrub ? ['stop', unit] : ['disable', '--now', unit]);
+  for (const unit of there) {
+    await rm(join(folder, unit), { force: true });
+    output.line(`removed ${join(folder, unit)}`);
+  }
+  await beginAction(context, name, 'systemd-uninstall', { folder })('ok');
+  if (managed) await systemctl(['daemon-reload']);
+  output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });
+}
+
+/** sd_booted(3). */
+async function isManaged(): Promise<boolean> {
+  return stat('/run/systemd/system').then((found) => found.isDirectory(), orElse(false));
+}
+
+function scope(): string[] {
+  return ownUid() === 0 ? [] : ['--user'];
+}
+
+function systemctl(args: readonly string[]): Promise<void> {
+  const units = args.filter((word) => word.includes('@')).flatMap((unit) => ['-u', unit]);
+  return runProgram('systemctl', [...scope(), ...args], `For details, run: ${['journalctl', ...scope(), '-e', ...units].join(' ')}`);
+}
+
+/**
+ * Decides how the units get the key of an encrypted pool, and verifies a given key file. Returns undefined for a pool without encryption.
+ * @param credential the file of an encrypted systemd credential
+ */
+async function unitKeyOf(context: Context, definition: PoolDefinition, credential?: string): Promise<UnitKey | undefined> {
+  const { name, encryption } = definition;
+  if (encryption === undefined) {
+    if (context.keyFile === undefined && credential === undefined) return undefined;
+    throw new OperatingError('EINVAL', `a key was given, but pool "${name}" is not encrypted`);
+  }
+  if (credential !== undefined) {
+    const path = resolve(credential);
+    if (context.keyFile !== undefined) throw new OperatingError('EINVAL', 'give either a key file or a credential, not both');
+    // systemd neither unquotes nor unescapes this setting.
+    if (/[\p{Cc}\\]|\s$/u.test(path)) throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
+    if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });
+    return { credential: path };
+  }
+  if (context.keyFile !== undefined) {
+    const file = await pathToRemember(context.keyFile);
+    await unlockPool(context, definition);
+    await checkKeyFilePlace(context, file, placesOf(definition));
+    return { file };
+  }
+  if (encryption.keyFile !== undefined) return {};
+  context.output.warning(
+    `pool "${name}" is encrypted, and cannot start at boot without a key. Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
+  );
+  return { dropIn: true };
+}
+
+/** systemd accepts a name from the time zone database, or an abbreviation of the machine's own zone, such as CEST. */
+async function isTimeZone(word: string): Promise<boolean> {
+  const read = (path: string): Promise<string> => readFile(path, 'latin1').catch(orElse(''));
+  if ((await read(`/usr/share/zoneinfo/${word}`)).startsWith('TZif')) return true;
+  // The last line of a zone's file is its current rule, such as "CET-1CEST,M3.5.0,M10.5.0/3".
+  const rule = (await read('/etc/localtime')).trimEnd().split('\n').at(-1) ?? '';
+  return rule.match(/[A-Z]{3,}/g)?.includes(word.toUpperCase()) === true;
+}
+
+/** @throws OperatingError EINVAL if a timer with this calendar event would never start a scrub */
+export async function checkScrubCalendar(text: string): Promise<void> {
+  const [, event = text, zone] = /^(.+) ([A-Za-z][\w+/-]*) *$/.exec(text) ?? [];
+  const verdict = checkCalendar(zone !== undefined && (await isTimeZone(zone)) ? event : text, systemClock.now().seconds * 1000);
+  if (verdict !== 'valid')
+    throw new OperatingError('EINVAL', `"${text}" ${verdict === 'never' ? 'matches no future day' : 'is not a calendar event'}`, {
+      hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
+    });
+}

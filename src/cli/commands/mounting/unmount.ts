@@ -1,0 +1,196 @@
+/** `ostraka unmount` and `restart`: end the daemon of a pool, or replace it with the installed version. */
+import type { StopProgress } from '../../../admin/api/host.js';
+import { reachNodeMount } from '../../../admin/client/node-mount-client.js';
+import { runs, waitForExit, cleanDeadMount, refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
+import { ControlClient, reachDaemon } from '../../../admin/socket/control-client.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { OperatingError, orElse, ignoreFailure } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { shellWord } from '../../../base/printable.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { daemonPaths } from '../../../config/folders.js';
+import { readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { mountTable } from '../../../frontend/fuse/mount-table.js';
+import { MOUNT_TYPE, cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
+import { daemonCommand } from '../../../process/launch.js';
+import { command } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { POOL, fail } from '../../shared/parameters.js';
+import { ticking } from '../../shared/progress.js';
+import { present } from '../../shared/values.js';
+import { closing, withDaemon } from '../../shared/with-pool.js';
+
+/** The interval between progress notes. Most unmounts end before the first one. */
+const PROGRESS_INTERVAL_MS = 2000;
+
+const POLL_MS = 50;
+/** A restart that takes longer than this gets a progress note. */
+const NOTE_AFTER_MS = 5000;
+
+export const unmount = command(
+  'unmount|umount|stop',
+  'unmount a pool, or stop serving it; returns when everything is durable and the daemon has exited',
+  {
+    takes: {
+      '<NAME|MOUNTPOINT>': 'the pool, or where it is mounted',
+      '--lazy': 'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail',
+    },
+    examples: ['photos', '/srv/photos'],
+    async run({ context, folders, pool, typedVerb }, { lazy = false }) {
+      // On a node of a cluster, "stop" is for the node and "unmount" for the mount.
+      await (typedVerb === 'stop' ? stopDaemon : unmountPool)(context, await readDefinition(folders, pool), lazy);
+    },
+  },
+);
+
+/** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
+export function unmountPool(context: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+  const { name, cluster } = definition;
+  return cluster === undefined ? stopDaemon(context, definition, lazy) : unmountOnNode(context, name, cluster.name, lazy);
+}
+
+/** Stops the daemon that answers on the pool's socket. In a cluster, that is the node. */
+async function stopDaemon({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+  const pool = { pool: definition.name, mountpoint: definition.lastMountpoint };
+  const client = await reachDaemon(folders, definition);
+  if (client === undefined) {
+    if (await cleanDeadMount(definition)) {
+      output.line(`The daemon of pool "${definition.name}" had died. Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`);
+      output.result({ ...pool, daemon_died: true, durable: false, stalled_disks: [] });
+      return;
+    }
+    await refuseWaitingMount(definition);
+    await refuseOpenPool(definition);
+    throw new OperatingError('ENOTCONN', `pool "${definition.name}" is not mounted`, {
+      hint: '"ostraka list" shows which pools are mounted.',
+    });
+  }
+  // The daemon answers a stop only when it is complete, so a second connection polls the progress.
+  const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
+  let printed = '';
+  const note = (progress: StopProgress): void => {
+    if (progressText(progress) !== printed) output.note((printed = progressText(progress)));
+  };
+  // The poll fails if the daemon has exited, or is too old to know this request.
+  const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreFailure);
+  // A daemon of format version 1 answers with the pid alone.
+  const {
+    served,
+    durable = true,
+    stalled_disks: stalled = [],
+  } = await closing(client, async () => {
+    const answer = await closing(observer, () => ticking(PROGRESS_INTERVAL_MS, client.request({ verb: 'stop', lazy }), poll));
+    await client.ended();
+    await waitForExit(answer.pid);
+    return answer;
+  });
+  for (const disk of stalled)
+    output.warning(
+      `disk ${disk} did not answer, and the pool was closed without it. The next mount brings it up to date. ` +
+        'Its file system may stay busy until it answers again.',
+    );
+  if (!durable)
+    output.warning(
+      'the latest changes are not durable, because too few voters were left to store them. They are kept in memory, and a reboot may lose them: ' +
+        'bring the disks back and mount the pool again first.',
+    );
+  output.line(`Pool "${definition.name}" is ${served ? 'stopped' : 'unmounted'}.`);
+  output.result({ ...pool, ...(served && { mountpoint: null }), daemon_died: false, durable, stalled_disks: stalled });
+}
+
+/** Formats the progress of a stop as one line. */
+function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }: StopProgress): string {
+  const doing = step === 'closing' ? 'Making everything durable' : 'Writing back cached data';
+  const left = present(
+    dirty_bytes > 0 && `${formatBytes(dirty_bytes)} to store`,
+    unsynced_bytes > 0 && `${formatBytes(unsynced_bytes)} to sync`,
+    changes > 0 && plural(changes, 'index change'),
+  );
+  const late = late_disks.length === 0 ? '' : `; waiting for ${late_disks.join(', ')}`;
+  return `${doing}…${left.length === 0 ? '' : ` left: ${left.join(', ')}`}${late}`;
+}
+
+/** Unmounts a partition, and leaves the node running. A file's changes are durable when it is closed, so nothing is left to sync. */
+async function unmountOnNode({ folders, output }: Context, pool: string, cluster: string, lazy: boolean): Promise<void> {
+  const result = { pool, durable: true, stalled_disks: [] };
+  const client = await reachNodeMount(folders, pool);
+  if (client === undefined) {
+    for (const { type, source, mountpoint } of await mountTable()) {
+      if (type !== MOUNT_TYPE || source !== pool || (await cleanStaleMount(mountpoint).catch(orElse(0))) === 0) continue;
+      output.line(`The daemon of the mount of pool "${pool}" had died. Its stale mount at ${mountpoint} was removed.`);
+      output.result({ ...result, mountpoint, daemon_died: true, durable: false });
+      return;
+    }
+    throw new OperatingError('ENOTCONN', `pool "${pool}" is not mounted on this node`, {
+      hint: `"ostraka stop ${cluster}" stops the node.`,
+    });
+  }
+  await closing(client, async () => {
+    const { mountpoint } = await client.request({ verb: 'status' });
+    await waitForExit((await client.request({ verb: 'stop', lazy })).pid);
+    output.line(`Pool "${pool}" is unmounted.`);
+    output.result({ ...result, mountpoint, daemon_died: false });
+  });
+}
+
+export const restart = command(
+  'restart',
+  'replace the daemon of a running pool with the installed version, keeping the mount and open files',
+  {
+    takes: POOL,
+    help: `
+Programs that use the pool wait for a second or two. If the new daemon cannot
+take over the mount, it mounts the pool again, and programs must reopen their
+files. S3 clients lose their connections, and retry.`,
+    examples: ['photos'],
+    async run({ folders, output, pool }) {
+      const definition = await readDefinition(folders, pool);
+      const { socket, log } = await daemonPaths(folders, definition);
+      const mount = `mount ${pool} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`;
+      const startMs = systemClock.monotonicMs();
+      const mountsBefore = await mountIds(pool);
+      const { pid, served } = await withDaemon(folders, definition, async (client) => {
+        if (client === undefined) fail('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
+        const answer = await client.request({ verb: 'restart', command: daemonCommand() });
+        await client.ended();
+        return answer;
+      });
+      for (let noteAtMs = startMs + NOTE_AFTER_MS; !(await serves(socket)); await systemClock.sleep(POLL_MS)) {
+        if (!(await runs(pid)))
+          throw new OperatingError(
+            'EIO',
+            `the new daemon of pool "${pool}" exited, and the pool is no longer ${served ? 'served' : 'mounted'}`,
+            {
+              path: log,
+              hint: `See the log for the cause. All data is durable. Start the pool again: ostraka ${served ? `serve ${pool}` : mount}`,
+            },
+          );
+        if (systemClock.monotonicMs() <= noteAtMs) continue;
+        noteAtMs = Infinity;
+        output.note('The new daemon is starting…');
+      }
+      const seconds = Math.round(systemClock.monotonicMs() - startMs) / 1000;
+      // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
+      const remounted = mountsBefore.length > 0 && !(await mountIds(pool)).some((id) => mountsBefore.includes(id));
+      if (remounted)
+        output.warning(`the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`);
+      output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
+      output.result({ pool, seconds, remounted });
+    },
+  },
+);
+
+/** Returns whether the daemon at this socket has finished starting. */
+async function serves(socket: string): Promise<boolean> {
+  const status = await closing(await ControlClient.connect(socket), (client) => client?.request({ verb: 'status' }).catch(ignoreFailure));
+  if (status === undefined) return false;
+  const { front_end: frontEnd, mountpoint, work, s3, cluster } = status;
+  const s3Starts = s3?.endpoint === null && s3.error === null;
+  // The mount of a node is a process of its own, so the node reports no front end for it.
+  return (frontEnd !== null || ((mountpoint === null || cluster !== undefined) && work === null)) && !s3Starts;
+}
+
+/** Returns the kernel's ids of the mounts of a pool. */
+async function mountIds(pool: string): Promise<string[]> {
+  return (await mountTable()).filter(({ type, source }) => type === MOUNT_TYPE && source === pool).map(({ id }) => id);
+}

@@ -1,0 +1,336 @@
+/**
+ * `ostraka encryption`: shows and changes the keys of an encrypted pool. A change first unlocks the pool and prepares the new slot, and only
+ * then contacts or starts the daemon. A wrong key therefore changes nothing.
+ */
+import type { Command } from 'commander';
+import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../../admin/client/unlock.js';
+import type { SlotAction } from '../../../admin/encryption/operations.js';
+import type { AnswerOf, Client } from '../../../admin/operations.js';
+import { must } from '../../../base/assert.js';
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import {
+  KEY_SLOTS_MAX,
+  slotText,
+  type KeySlot,
+  type KeySlotList,
+  compareSlotLists,
+  sameSlots,
+} from '../../../base/crypto/key-slot-format.js';
+import { createSlot, newestAuthentic, openSlot, proveChange, type NewSlot } from '../../../base/crypto/key-slots.js';
+import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
+import { Secret } from '../../../base/crypto/secret.js';
+import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { formatMoment } from '../../../base/values/moment.js';
+import { exists, type Folders } from '../../../config/folders.js';
+import { changeDefinition, readDefinition, type PoolDefinition, definitionPath } from '../../../config/pool-definition.js';
+import type { Superblock } from '../../../disk/identity/superblock.js';
+import { unlockSlots } from '../../keys/find-key.js';
+import {
+  checkKeyFilePlace,
+  isTyped,
+  readNewSecret,
+  readSecretFile,
+  STANDARD_INPUT,
+  pathToRemember,
+  placesOf,
+  printRecoveryKey,
+} from '../../keys/read-secret.js';
+import { beginAction } from '../../shared/audited.js';
+import { noun, command, type Session } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { POOL, fail } from '../../shared/parameters.js';
+import type { Work } from '../../shared/with-pool.js';
+
+const CIPHER = 'aes-256-gcm';
+
+/** One slot stays free, because a new recovery key is added before the old one is removed. */
+const KEYS_MAX = KEY_SLOTS_MAX - 1;
+
+/** The options whose value is the next word. */
+const TAKE_VALUE = new Set(['--key-file', '--new-key-file', '--slot']);
+
+const NEW_KEY = { '--new-key-file <FILE>': 'the file with the new key; without it, the command asks for a passphrase' } as const;
+
+const HELP = {
+  help: `
+The pool's name may also come before the command. A change needs a valid key,
+works whether or not the pool is mounted, and rewrites no data.`,
+  examples: ['status photos', 'change-passphrase photos'],
+};
+
+export const encryption = noun('encryption', 'show and change the keys of an encrypted pool', HELP, [
+  command('status', 'list the key slots; needs no key', {
+    takes: POOL,
+    examples: ['photos'],
+    run: ({ context, pool }) => showEncryption(context, pool),
+  }),
+  command('add-key', 'add a passphrase or a key file', {
+    takes: { ...POOL, ...NEW_KEY },
+    examples: ['photos --new-key-file /etc/ostraka/photos.key'],
+    async run({ context }, { newKeyFile }) {
+      refuseTwoInputs(context, newKeyFile);
+      const keyring = await begin(context);
+      if (keyring.list.slots.length >= KEYS_MAX) fail('EINVAL', `a pool has at most ${KEYS_MAX} keys`, 'Remove one first.');
+      await change(keyring, 'add-key', { add: await readNewSlot(keyring, newKeyFile) });
+    },
+  }),
+  command('remove-key', 'remove a key; the last one cannot be removed', {
+    takes: { ...POOL, '[SLOT]': { about: 'the number of the slot (default: the slot of the key that you give)', parse: parseSlot } },
+    examples: ['photos 3'],
+    async run({ context, pool }, { slot }) {
+      const keyring = await begin(context, slot === undefined);
+      const remove = slot === undefined ? keyring.slot : slotNumbered(keyring, slot);
+      if (keyring.list.slots.length === 1)
+        fail(
+          'EBUSY',
+          `slot ${remove.number} holds the last key of pool "${pool}"`,
+          'Without it, all data would be lost. Add another key first.',
+        );
+      await change(keyring, 'remove-key', { remove });
+    },
+  }),
+  command('change-passphrase', 'replace a passphrase or a key file with a new one', {
+    takes: {
+      ...POOL,
+      ...NEW_KEY,
+      '--slot <SLOT>': { about: 'the slot to replace (default: the slot of the key that you give)', parse: parseSlot },
+    },
+    help: 'If you have forgotten the passphrase, give the recovery key instead.',
+    examples: ['photos'],
+    async run({ context, pool }, { slot, newKeyFile }) {
+      refuseTwoInputs(context, newKeyFile);
+      const keyring = await begin(context, slot === undefined);
+      const remove = slot === undefined ? slotToReplace(keyring) : slotNumbered(keyring, slot);
+      if (remove?.kind === 'recovery')
+        fail('EINVAL', `slot ${remove.number} holds the recovery key`, `Run: ostraka encryption replace-recovery-key ${pool}`);
+      await change(keyring, 'change-passphrase', { add: await readNewSlot(keyring, newKeyFile), remove });
+    },
+  }),
+  command('replace-recovery-key', 'print a new recovery key, and remove the old one', {
+    takes: POOL,
+    examples: ['photos'],
+    run: replaceRecoveryKey,
+  }),
+  command('remember-key-file', 'make all commands on this machine use the file of --key-file', {
+    takes: POOL,
+    examples: ['photos --key-file photos.key'],
+    async run({ context, folders, output, pool }) {
+      const keyFile = await pathToRemember(context.keyFile);
+      // The path is stored only once that file has unlocked the pool.
+      await checkKeyFilePlace(context, keyFile, placesOf((await begin(context)).definition));
+      await changeDefinition(folders, pool, (known) => ({ ...known, encryption: { keyFile } }));
+      await beginAction(context, pool, 'encryption-remember-key-file', { keyFile })('ok');
+      output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
+      output.result({ pool, key_file: keyFile });
+    },
+  }),
+  command('forget-key-file', 'stop using the remembered key file', {
+    takes: POOL,
+    examples: ['photos'],
+    async run({ context, folders, output, pool }) {
+      await readEncrypted(context, pool);
+      await changeDefinition(folders, pool, (known) => ({ ...known, encryption: {} }));
+      await beginAction(context, pool, 'encryption-forget-key-file')('ok');
+      output.line(`The definition of pool "${pool}" names no key file. The file itself still unlocks the pool.`);
+      output.result({ pool, key_file: null });
+    },
+  }),
+]);
+
+function parseSlot(text: string): number {
+  if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
+  return fail('EINVAL', `"${text}" is not the number of a key slot`, '"ostraka encryption status NAME" lists the slots.');
+}
+
+/**
+ * Rewrites `POOL COMMAND …` as `COMMAND POOL …`, the order of all other verbs.
+ * @param words the command line, from "encryption" on
+ */
+export async function withCommandFirst(program: Command, folders: Folders, words: readonly string[]): Promise<string[]> {
+  const names = program.commands.find((each) => each.name() === 'encryption')?.commands.map((each) => each.name()) ?? [];
+  const [first, second] = [...words.entries()].filter(
+    ([at, word]) => at > 0 && !word.startsWith('-') && !TAKE_VALUE.has(words[at - 1] ?? ''),
+  );
+  if (first === undefined || second === undefined || !names.includes(second[1]) || first[1] === 'help') return [...words];
+  // A pool may have the name of a command.
+  if (names.includes(first[1]) && !(await exists(definitionPath(folders, first[1])))) return [...words];
+  return words.toSpliced(second[0], 1).toSpliced(1, 0, second[1]);
+}
+
+function stateOf(superblock: Superblock | undefined, newest: KeySlotList | undefined): string {
+  if (superblock === undefined) return 'absent';
+  if (superblock.keySlots === undefined || newest === undefined) return 'damaged';
+  return sameSlots(superblock.keySlots, newest) ? 'current' : 'outdated';
+}
+
+/** Shows the key slots in the superblocks. It needs no key, and therefore cannot authenticate them. */
+async function showEncryption({ folders, output }: Context, name: string): Promise<void> {
+  const definition = await readDefinition(folders, name);
+  if (definition.encryption === undefined) {
+    output.line(`Pool "${name}" is not encrypted.`);
+    output.result({ pool: name, encrypted: false, cipher: null, key_file: null, slots: [], disks: [] });
+    return;
+  }
+  const { keyFile = null } = definition.encryption;
+  const superblocks = await readEncryptedDisks(folders, definition);
+  const newest = slotListsOf(superblocks).sort(compareSlotLists).at(-1);
+  const slots = newest?.slots ?? [];
+  const disks = definition.members.map(({ number, id, directory }) => {
+    const superblock = superblocks.find(({ diskId }) => diskId === id);
+    return { number, path: directory, state: stateOf(superblock, newest) };
+  });
+  output.line(`Pool "${name}" is encrypted with ${CIPHER.toUpperCase()}.`);
+  if (keyFile !== null) output.line(`Commands unlock it with ${keyFile}.`);
+  output.line();
+  const rows = slots.map(({ number, kind, created, argon2id: cost }) => {
+    const derivation = cost === undefined ? 'HKDF' : `Argon2id, ${cost.memoryKiB / 1024} MiB, ${cost.passes} passes`;
+    return [number, kind, formatMoment(Date.parse(created)), derivation];
+  });
+  output.table(['SLOT', 'KIND', 'CREATED', 'DERIVATION'], rows);
+  for (const { number, path, state } of disks)
+    if (state === 'absent') output.warning(`disk ${number} is absent, and may hold older key slots: ${path}`);
+    else if (state !== 'current') output.warning(`the key slots of disk ${number} are ${state}. Run: ostraka check ${name} --repair`);
+  const reports = slots.map(({ number, kind, created, argon2id: cost }) => {
+    const [bytes, passes] = cost === undefined ? [null, null] : [cost.memoryKiB * 1024, cost.passes];
+    return { number, kind, created, derivation: cost === undefined ? 'hkdf' : 'argon2id', memory_bytes: bytes, passes };
+  });
+  output.result({ pool: name, encrypted: true, cipher: CIPHER, key_file: keyFile, slots: reports, disks });
+}
+
+/** An unlocked pool, with the slots that were in force at that time. */
+interface Keyring extends Unlocked {
+  readonly context: Session;
+  readonly definition: PoolDefinition;
+  readonly list: KeySlotList;
+}
+
+async function readEncrypted({ folders }: Context, name: string): Promise<PoolDefinition> {
+  const definition = await readDefinition(folders, name);
+  if (definition.encryption !== undefined) return definition;
+  throw new OperatingError('EINVAL', `pool "${name}" is not encrypted`, {
+    hint: 'Create a new pool with "ostraka init NAME --encrypt", and copy the files into it.',
+  });
+}
+
+/** @param selectsSlot the key also selects the slot to remove, so a remembered key file must not stand in for it */
+async function begin(context: Session, selectsSlot = false): Promise<Keyring> {
+  const definition = await readEncrypted(context, context.pool);
+  const lists = slotListsOf(await readEncryptedDisks(context.folders, definition));
+  const unlocked = await unlockSlots(context, selectsSlot ? { ...definition, encryption: {} } : definition, lists);
+  return { ...unlocked, context, definition, list: must(newestAuthentic(unlocked.keys, definition.poolId, lists), 'it was unlocked') };
+}
+
+function slotNumbered({ definition, list }: Keyring, number: number): KeySlot {
+  const slot = list.slots.find((each) => each.number === number);
+  if (slot !== undefined) return slot;
+  throw new OperatingError('ENOENT', `pool "${definition.name}" has no key slot ${number}`, {
+    hint: `"ostraka encryption status ${definition.name}" lists the slots.`,
+  });
+}
+
+function newSlot({ keys, definition, list }: Keyring, key: Omit<NewSlot, 'number'>): Promise<KeySlot> {
+  return createSlot({ clock: systemClock, random: systemRandom }, keys, definition.poolId, { ...key, number: list.lastNumber + 1 });
+}
+
+/** A key in two slots would still work after one of them was removed, so a key that the pool has is refused. */
+async function readNewSlot(keyring: Keyring, file: string | undefined): Promise<KeySlot> {
+  const { context, definition, list } = keyring;
+  const key = await readNewSecret(context, file, '--new-key-file', placesOf(definition));
+  const existing = await unlock(definition, [list], key.secret).catch(ignoreFailure);
+  if (existing === undefined) return newSlot(keyring, key);
+  throw new OperatingError('EEXIST', `the new key is already in slot ${existing.slot.number}`, { hint: 'Nothing was changed.' });
+}
+
+function refuseTwoInputs(context: Context, newKeyFile: string | undefined): void {
+  if (context.keyFile === STANDARD_INPUT && newKeyFile === STANDARD_INPUT && !isTyped(context, STANDARD_INPUT))
+    throw new OperatingError('EINVAL', 'only one of the two keys can come from standard input', { hint: 'Give a file for the other.' });
+}
+
+/** Has the daemon replace the slots `from` with `to`, unless another command has changed them. */
+async function send(
+  { keys, list }: Keyring,
+  client: Client,
+  action: SlotAction,
+  from: readonly KeySlot[],
+  to: readonly KeySlot[],
+): Promise<AnswerOf<'encryption-change'>> {
+  const current = await client.request({ verb: 'encryption-slots' });
+  const added = to.filter((slot) => !from.includes(slot));
+  if (current.slots.map(slotText).join() !== from.map(slotText).join() || added.some(({ number }) => number <= current.lastNumber))
+    throw new OperatingError('EBUSY', 'another command has changed the keys in the meantime', { hint: 'Run the command again.' });
+  const content = { lastNumber: Math.max(current.lastNumber, list.lastNumber, ...to.map(({ number }) => number)), slots: [...to] };
+  const proof = proveChange(keys, current.mac, content);
+  return client.request({ verb: 'encryption-change', action, base: current.mac, ...content, proof });
+}
+
+function warnOfOutdated({ output }: Context, { outdated_disks: disks, removed_slots: removed }: AnswerOf<'encryption-change'>): void {
+  if (disks.length === 0) return;
+  const risk = removed.length === 0 ? '' : ' Until then, the removed key can still recover the master key from there.';
+  output.warning(
+    `${plural(disks.length, 'disk still holds', 'disks still hold')} the old key slots, and will be updated on return: ${disks.join(', ')}.${risk}`,
+  );
+}
+
+/** The next boot would otherwise be the first to notice. */
+async function warnOfRemembered({ context, definition }: Keyring, removed: KeySlot): Promise<void> {
+  const path = definition.encryption?.keyFile;
+  const secret = path === undefined ? undefined : await readSecretFile(path).catch(ignoreFailure);
+  if (secret !== undefined && (await openSlot(removed, definition.poolId, secret)) !== undefined)
+    context.output.warning(
+      `the remembered key file ${path ?? ''} no longer unlocks the pool. Run: ostraka encryption remember-key-file ${definition.name} --key-file FILE`,
+    );
+}
+
+/** Makes one atomic change, and reports it. */
+async function change(keyring: Keyring, action: SlotAction, { add, remove }: { add?: KeySlot; remove?: KeySlot }): Promise<void> {
+  const { context, definition, list } = keyring;
+  const slots = [...list.slots.filter(({ number }) => number !== remove?.number), ...(add === undefined ? [] : [add])];
+  const answer = await context.open((client) => send(keyring, client, action, list.slots, slots), { showsProgress: false });
+  warnOfOutdated(context, answer);
+  if (remove !== undefined) {
+    await warnOfRemembered(keyring, remove);
+    context.output.line(`Removed the key in slot ${remove.number} from pool "${definition.name}".`);
+  }
+  if (add !== undefined) context.output.line(`The new key of pool "${definition.name}" is in slot ${add.number}.`);
+  if (slots.every(({ kind }) => kind === 'recovery')) context.output.warning('only the recovery key unlocks the pool now.');
+  if (remove?.kind === 'recovery' && !slots.some(({ kind }) => kind === 'recovery'))
+    context.output.warning(`the pool has no recovery key now. To get one, run: ostraka encryption replace-recovery-key ${definition.name}`);
+  context.output.result({ pool: definition.name, ...answer });
+}
+
+/** With the recovery key, the operator replaces a forgotten passphrase. */
+function slotToReplace({ slot, list }: Keyring): KeySlot | undefined {
+  if (slot.kind !== 'recovery') return slot;
+  const passphrases = list.slots.filter(({ kind }) => kind === 'passphrase');
+  const candidates = passphrases.length > 0 ? passphrases : list.slots.filter(({ kind }) => kind !== 'recovery');
+  if (candidates.length <= 1) return candidates[0];
+  throw new OperatingError('EINVAL', 'the pool has several keys that the new one could replace', {
+    hint: `Choose one with --slot: ${candidates.map(({ number }) => number).join(', ')}.`,
+  });
+}
+
+/** The old recovery key is removed only after the new one works and has been printed. */
+async function replaceRecoveryKey({ context, output, pool: name }: Session): Promise<void> {
+  const action = 'replace-recovery-key';
+  const keyring = await begin(context);
+  const { slots } = keyring.list;
+  if (slots.length >= KEY_SLOTS_MAX)
+    throw new OperatingError('EINVAL', 'no key slot is free for the new recovery key', { hint: 'Remove a key first.' });
+  const recoveryKey = newRecoveryKey(systemRandom);
+  const slot = await newSlot(keyring, { kind: 'recovery', secret: new Secret(recoveryKey) });
+  const old = slots.filter(({ kind }) => kind === 'recovery');
+  const both = [...slots, slot];
+  const work: Work<void> = async (client) => {
+    const added = await send(keyring, client, action, slots, both);
+    output.line(`The new recovery key of pool "${name}" is in slot ${slot.number}.`);
+    printRecoveryKey(output, recoveryKey);
+    output.result({ pool: name, ...added, removed_slots: old.map(({ number }) => number), recovery_key: recoveryKey });
+    if (output.readerGone) throw new OperatingError('EPIPE', 'the new recovery key could not be printed, so the old one is kept');
+    await output.drained();
+    const kept = both.filter((each) => !old.includes(each));
+    warnOfOutdated(context, old.length === 0 ? added : await send(keyring, client, action, both, kept));
+    if (old.length > 0) output.line('The old recovery key is removed.');
+  };
+  await context.open(work, { showsProgress: false });
+}

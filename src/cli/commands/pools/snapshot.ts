@@ -1,0 +1,342 @@
+/** `ostraka snapshot`: takes, compares, restores, holds, schedules and deletes the snapshots of a pool. */
+import { isAbsolute } from 'node:path';
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { ControlRequest, Client } from '../../../admin/operations.js';
+import { taskPages } from '../../../admin/paging.js';
+import type { DifferenceReport, RestoreFailure, RestoreOmission, DeletionState, ListedSnapshot } from '../../../admin/snapshots/reports.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { parseCount } from '../../../base/values/number.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { exists } from '../../../config/folders.js';
+import { Progress } from '../../../durability/jobs/progress.js';
+import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
+import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
+import type { RestoreProgress } from '../../../namespace/api/snapshots.js';
+import { NO_SCHEDULE, PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
+import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
+import { noun, remoteCommand } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
+import type { Output, Cell } from '../../shared/output.js';
+import { parseUntil, invalid } from '../../shared/parameters.js';
+import { lastMountpoint, inPool } from '../../shared/path-on-pool.js';
+import { scheduleText } from '../../shared/reports.js';
+import { formatTime, present } from '../../shared/values.js';
+
+/** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
+const FAILURES_KEPT_MAX = 1000;
+
+const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
+
+const keeps = (unit: string) => ({ about: `keep a snapshot for each of this many ${unit}`, parse: parseKept });
+
+const HELP = {
+  help: `
+A snapshot is a read-only copy of the entire pool at one moment. It takes space
+only for what is changed or deleted afterwards. Every user can browse it at
+MOUNTPOINT/.ostraka/snapshots/SNAPSHOT, with the permissions of that moment.
+
+The commands work whether the pool is mounted, served or not running.
+
+Example:
+  ostraka snapshot create photos monday
+  ls /srv/photos/.ostraka/snapshots/monday
+  ostraka snapshot restore photos monday /srv/photos/2024`,
+};
+
+export const snapshot = noun('snapshot', 'keep, compare and restore earlier states of a pool', HELP, [
+  remoteCommand('create', 'take a snapshot', {
+    takes: { '<POOL>': 'the pool', '[SNAPSHOT]': 'its name; the default is the time in UTC, such as 2031-05-17T14-30-00Z' },
+    help: `
+The snapshot includes every file that was closed or synced before the command.
+It is durable when the command returns.`,
+    examples: ['photos', 'photos before-upgrade'],
+    async run({ output, pool, ask }, { snapshot: name }) {
+      output.line(`Created snapshot "${(await ask({ verb: 'snapshot-create', name })).name}" of pool "${pool}".`);
+    },
+  }),
+  remoteCommand('list', 'list the snapshots, and the space that deleting each would free', {
+    takes: { '<POOL>': 'the pool' },
+    help: `
+FREES is the file data that deleting only this snapshot would free, before
+redundancy. Data that several snapshots hold is counted for none of them.
+"ostraka status" shows what they all hold together.`,
+    examples: ['photos'],
+    async run({ output, read }) {
+      const found = await read((client) => listSnapshots(output, client));
+      const empty = 'There are no snapshots. Take one with "ostraka snapshot create".';
+      output.list(found, empty, ['SNAPSHOT', 'TAKEN', 'FREES', 'BY', 'HELD UNTIL'], rowOf, [2]);
+      if (found.some(({ freed_bytes: freed }) => freed === null))
+        output.warning('the space of some snapshots could not be counted. Run "ostraka check".');
+    },
+  }),
+  remoteCommand('diff', 'list what changed since a snapshot, or between two', {
+    takes: { '<POOL>': 'the pool', '<A>': 'a snapshot', '[B]': 'a later snapshot; the default is the present state' },
+    help: `
+Each line starts with added, changed, removed or renamed. Paths start at the
+pool's root, and a directory's ends with a slash. Applied in order, the lines
+turn the earlier tree into the later one. A swap goes through a temporary name.
+
+"changed" covers contents and attributes. A file that was renamed and changed
+has two lines. The files in a renamed directory have none. A changed file with
+hard links has a line for each name.`,
+    examples: ['photos monday', 'photos monday tuesday | grep ^removed'],
+    run: ({ output, read }, { a, b }) => read((client) => diff(output, client, a, b)),
+  }),
+  remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
+    takes: {
+      ...SNAPSHOT,
+      '<PATH>': 'the file or directory to restore',
+      '--to <PATH>': 'the path that it gets in the pool; the default is its old one',
+      '--old-permissions': 'restore owners, modes, ACLs and policies even if they grant more than the present ones',
+    },
+    help: `
+A restored file gets its contents, owner, mode, times and extended attributes
+from the snapshot. No data is copied. It REPLACES the file at its path. Files
+that the snapshot lacks are kept. To keep both versions, use --to.
+
+At its old path, a tree also gets back its locks, deleted buckets and deleted
+versions. Permissions that were tightened since stay so, and S3 grants that are
+no longer in force stay off, unless you give --old-permissions. The command
+lists all that it leaves out, which does not change the exit code.
+
+A path may be in the mount, in the snapshot's directory under .ostraka, or start
+at the pool's root. A relative path starts at the working directory if that
+leads into the mount, and otherwise at the pool's root. / is the entire pool.
+
+A path that cannot be restored, such as that of a locked file, is reported, and
+the exit code is then 1. If the command is interrupted, run it again.`,
+    examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
+    run: ({ context, output, pool, remote, open }, { snapshot: name, oldPermissions, ...given }) =>
+      open(async (client) => {
+        const mounted = remote ? null : (await requestStatus(client)).mountpoint;
+        const mountpoint = mounted ?? (await lastMountpoint(context));
+        const path = await sourceNames(given.path, mountpoint, name);
+        const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !remote);
+        const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
+        const { failures, omissions, ...totals } = await restore(output, client, request);
+        output.line(`Restored ${totalsText(totals).join(', ')}, at ${[mounted ?? '', ...to].join('/') || '/'}.`);
+        output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures, omissions });
+        if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl'))
+          output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
+        if (totals.failed === 0) return;
+        output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
+        process.exitCode = exitCodes.failed.code;
+      }),
+  }),
+  remoteCommand('delete', 'delete a snapshot, and free the space that only it holds', {
+    takes: SNAPSHOT,
+    help: `
+The command returns when the snapshot's space is free. It works on a full pool.
+If it is interrupted after the snapshot has disappeared, the daemon frees the
+rest in the background, or at its next start.`,
+    examples: ['photos monday'],
+    async run({ output, pool, open }, { snapshot: name }) {
+      const { done_bytes: freed } = await open((client) => deleteSnapshot(output, client, name));
+      output.line(`Deleted snapshot "${name}", which freed ${formatBytes(freed)}.`);
+      output.result({ pool, name, freed_bytes: freed });
+    },
+  }),
+  remoteCommand('hold', 'prevent the deletion of a snapshot until a given time', {
+    takes: {
+      ...SNAPSHOT,
+      '--until <TIME>': { about: 'the end of the hold, such as 2031-05-17 or 30d', required: true, parse: parseUntil },
+    },
+    help: `
+Until that time, neither a command nor the schedule can delete the snapshot,
+even if the pool is full. A hold can be extended, but NEVER shortened.
+
+TIME is a date, a date and time, or a duration from now.`,
+    examples: ['photos monday --until 30d', 'photos monday --until "2031-05-17 14:30"'],
+    async run({ output, ask }, { snapshot: name, until }) {
+      await ask({ verb: 'snapshot-hold', name, until });
+      output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
+    },
+  }),
+  remoteCommand('schedule', 'take and delete snapshots automatically', {
+    takes: {
+      '<POOL>': 'the pool',
+      '--hourly <NUMBER>': keeps('hours'),
+      '--daily <NUMBER>': keeps('days'),
+      '--weekly <NUMBER>': keeps('weeks'),
+      '--monthly <NUMBER>': keeps('months'),
+      '--yearly <NUMBER>': keeps('years'),
+      '--off': 'end the schedule, and keep its snapshots',
+    },
+    help: `
+Without options, the command shows the schedule. A count that is not given stays
+unchanged, and 0 ends that kind of period.
+
+While the pool is mounted or served, the daemon takes a snapshot at the start of
+each period (in UTC), or as soon afterwards as it runs. The first is taken at
+once. One snapshot can serve several periods. Only periods that have a snapshot
+count, so downtime deletes nothing.
+
+The schedule deletes only snapshots that it took, and never a held one. Lowering
+a count deletes snapshots at once. --off keeps them all.`,
+    examples: ['photos --hourly 24 --daily 30 --monthly 12', 'photos --off'],
+    async run({ output, pool, open }, given) {
+      const wanted = PERIODS.flatMap((period) => (given[period] === undefined ? [] : [[period, given[period]] as const]));
+      if (given.off && wanted.length > 0) refuse('EINVAL', '--off cannot be combined with a count');
+      const counts = given.off ? NO_SCHEDULE : wanted.length === 0 ? undefined : Object.fromEntries(wanted);
+      const request = { verb: 'snapshot-schedule', counts } as const;
+      const { schedule, failure, unmounted } = await open(async (client, opened) => ({ ...opened, ...(await client.request(request)) }), {
+        quiet: request,
+      });
+      const text = scheduleText(schedule);
+      output.line(text === '' ? `Pool "${pool}" has no snapshot schedule.` : `Pool "${pool}" keeps ${text} snapshots.`);
+      output.result({ pool, ...schedule });
+      if (text !== '' && unmounted) output.note('The schedule runs only while the pool is mounted or served.');
+      if (failure === null) return;
+      output.warning(`the schedule failed, and will be retried: ${failure}`);
+      if (counts !== undefined) process.exitCode = exitCodes.failed.code;
+    },
+  }),
+]);
+
+function parseKept(text: string, option: string): number {
+  const count = parseCount(text) ?? Infinity;
+  return count <= SCHEDULE_COUNT_MAX
+    ? count
+    : invalid(option, text, `Give the number of snapshots to keep, from 0 to ${SCHEDULE_COUNT_MAX}.`);
+}
+
+function rowOf({ name, created_at: created, freed_bytes: freed, scheduled, held_until: held }: ListedSnapshot): Cell[] {
+  return [
+    name,
+    formatTime(created),
+    freed === null ? '?' : formatBytes(freed),
+    scheduled ? 'schedule' : 'command',
+    held === null ? null : formatTime(held),
+  ];
+}
+
+/** Returns all snapshots, oldest first. */
+async function listSnapshots(output: Output, client: Client): Promise<ListedSnapshot[]> {
+  const progress = new Progress(systemClock);
+  const found: ListedSnapshot[] = [];
+  for await (const { items, state: total, done } of taskPages(client, { verb: 'snapshot-list', sizes: true })) {
+    found.push(...items);
+    progress.totalItems = total;
+    progress.advance(0, items.length);
+    const details = [`${found.length} of ${plural(total, 'snapshot')}`];
+    if (!done) output.progress('counting', { fraction: found.length / total, secondsLeft: progress.secondsLeft, details });
+  }
+  return found;
+}
+
+async function deleteSnapshot(output: Output, client: Client, name: string): Promise<DeletionState> {
+  const progress = new Progress(systemClock);
+  let last: DeletionState = { deleted: false, done_bytes: 0, total_bytes: null };
+  try {
+    for await (const { state, done } of taskPages(client, { verb: 'snapshot-delete', name })) {
+      progress.totalBytes = state.total_bytes ?? 0;
+      progress.advance(Math.max(0, state.done_bytes - progress.doneBytes));
+      last = state;
+      const { doneBytes, totalBytes, secondsLeft } = progress;
+      const fraction = totalBytes === 0 ? undefined : Math.min(1, doneBytes / totalBytes);
+      const details = [state.deleted ? `${formatBytes(doneBytes)} freed` : 'counting its space'];
+      if (!done) output.progress('delete', { fraction, secondsLeft, details });
+    }
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    if (!last.deleted) throw thrown;
+    throw new OperatingError(code, `snapshot "${name}" is deleted, but its space is not free yet: ${message}`, {
+      hint: 'The daemon continues the work. "ostraka status" shows whether it is done.',
+    });
+  }
+  return last;
+}
+
+function differenceLine({ change, type, path, from }: DifferenceReport): string {
+  const shown = (text: string): string => (type === 'directory' && text !== '/' ? `${text}/` : text);
+  return `${change.padEnd(7)}  ${from === null ? '' : `${shown(from)} -> `}${shown(path)}`;
+}
+
+/** Prints as it goes, so that its memory does not grow with the number of files. */
+async function diff(output: Output, client: Client, from: string, to: string | undefined): Promise<void> {
+  let count = 0;
+  try {
+    for await (const { items, done } of taskPages(client, { verb: 'snapshot-diff', from, to })) {
+      output.jsonItems(items, count, done);
+      output.lines(items.map(differenceLine));
+      count += items.length;
+      if (output.readerGone) return;
+      await output.drained();
+      if (!done) output.progress('diff', { details: [plural(count, 'difference')] });
+    }
+  } catch (thrown) {
+    const { code, message, hint } = asOperatingError(thrown);
+    throw count === 0 ? thrown : new OperatingError(code, `the diff is incomplete: ${message}`, { hint });
+  }
+}
+
+/** Returns the path to restore, which may also be given in the snapshot's directory. @throws OperatingError EINVAL */
+export async function sourceNames(text: string, mountpoint: string | undefined, snapshot: string): Promise<string[]> {
+  const { names } = await inPool(text, mountpoint);
+  const [control, snapshots, name, ...inside] = names;
+  if (control !== CONTROL_NAME) return names;
+  if (snapshots === SNAPSHOTS_NAME && name === snapshot) return inside;
+  throw new OperatingError('EINVAL', `${text} is not in snapshot "${snapshot}"`, { path: text });
+}
+
+/** Returns the path that `--to` names. @throws OperatingError EINVAL */
+export async function targetNames(text: string, mountpoint: string | undefined, isLocal = true): Promise<string[]> {
+  const { names, mounted } = await inPool(text, mountpoint);
+  const [first] = names;
+  if (first === CONTROL_NAME) throw new OperatingError('EINVAL', `nothing can be restored into ${CONTROL_NAME}`, { path: text });
+  // The user who writes "--to /tmp/old" expects the machine's /tmp, and would not find the files in the pool's.
+  if (isLocal && !mounted && isAbsolute(text) && first !== undefined && (await exists(`/${first}`)))
+    throw new OperatingError('EINVAL', `${text} is outside the pool`, {
+      hint: `To copy files out of the pool, use cp on ${CONTROL_NAME}/${SNAPSHOTS_NAME}. For that path inside the pool, omit the first slash.`,
+    });
+  return names;
+}
+
+function totalsText({ files, bytes, unchanged, versions, omitted }: RestoreProgress): string[] {
+  return present(
+    `${plural(files, 'file')} (${formatBytes(bytes)})`,
+    versions > 0 && plural(versions, 'older version'),
+    unchanged > 0 && `${unchanged} unchanged`,
+    omitted > 0 && `with ${plural(omitted, 'omission')}`,
+  );
+}
+
+async function restore(
+  output: Output,
+  client: Client,
+  request: ControlRequest<'snapshot-restore'>,
+): Promise<RestoreProgress & { failures: RestoreFailure[]; omissions: RestoreOmission[] }> {
+  const startMs = systemClock.monotonicMs();
+  const failures: RestoreFailure[] = [];
+  const omissions: RestoreOmission[] = [];
+  let totals: RestoreProgress = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
+  try {
+    for await (const { items, state, done } of taskPages(client, request)) {
+      totals = state;
+      for (const item of items) {
+        output.warning(`${item.path}: ${item.reason}`);
+        const kept: RestoreFailure[] = 'kind' in item ? omissions : failures;
+        if (kept.length < FAILURES_KEPT_MAX) kept.push(item);
+      }
+      const rate = Math.round(((state.files + state.unchanged) * 1000) / (systemClock.monotonicMs() - startMs));
+      if (!done) output.progress('restore', { details: [...totalsText(state), `${rate} files/s`] });
+    }
+  } catch (thrown) {
+    const { code, message, path, hint } = asOperatingError(thrown);
+    if (code === 'ENOENT' && hint === undefined && totals.files === 0)
+      throw new OperatingError(code, message, { path: `/${request.path.join('/')}`, hint: "That is the path from the pool's root." });
+    if ((code === 'EISDIR' || code === 'ENOTDIR') && hint === undefined && totals.files === 0)
+      throw new OperatingError(code, message, {
+        path: `/${request.to.join('/')}`,
+        hint: 'Give another path with --to, including the last name.',
+      });
+    if (totals.files === 0) throw thrown;
+    throw new OperatingError(code, `the restore is incomplete: ${message}`, {
+      path,
+      hint: `${hint ?? ''} The files restored so far stay. Run the command again to restore the rest.`.trim(),
+    });
+  }
+  return { ...totals, failures, omissions };
+}

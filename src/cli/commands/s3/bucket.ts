@@ -1,0 +1,229 @@
+/** `ostraka bucket`: creates, configures, lists and deletes S3 buckets. */
+import { stat } from 'node:fs/promises';
+import { posix, resolve } from 'node:path';
+import type { VersioningRequest } from '../../../admin/buckets/operations.js';
+import type { BucketReport } from '../../../admin/buckets/reports.js';
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { Client } from '../../../admin/operations.js';
+import { allPages } from '../../../admin/paging.js';
+import { OperatingError, ignoreFailure } from '../../../base/errors.js';
+import { DAY_MS } from '../../../base/limits.js';
+import { plural } from '../../../base/plural.js';
+import { parseDuration } from '../../../base/values/duration.js';
+import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
+import { DEFAULT_RETENTION_MAX } from '../../../namespace/limits.js';
+import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import type { Output, Cell } from '../../shared/output.js';
+import { POOL, parseOwnerId, invalid, type Given, fail } from '../../shared/parameters.js';
+import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { uploadsText } from '../../shared/reports.js';
+import { formatNames, noneYet, formatDay } from '../../shared/values.js';
+import { readDocument } from './document.js';
+
+const EXPOSURES: Readonly<Record<BucketReport['public'], string>> = {
+  yes: "The bucket's policy or ACL gives access to the public.",
+  objects: 'The bucket is not public, but the ACLs of some of its objects may be.',
+  no: 'Nothing in the bucket is public.',
+};
+
+const BUCKET = { ...POOL, '<BUCKET>': 'the name of the bucket' } as const;
+const VERSIONING = {
+  '--versioning': 'keep the old version when a file is changed or deleted',
+  '--object-lock': 'enable Object Lock and versioning; this cannot be undone',
+  '--retention <DURATION|none>': { about: 'lock each new version for this long, such as 30d or 7y', parse: parsePeriod },
+  '--compliance': 'with --retention: lock in compliance mode, which no user can lift (default: governance mode)',
+  '--bypass <USERS>': {
+    about: 'the users who may weaken locks (default: admins, if this command enables Object Lock)',
+    choices: BYPASS_CHOICES,
+  },
+} as const;
+
+export const bucket = noun('bucket', 'manage the buckets of the S3 API', { examples: ['create photos backups --owner backup'] }, [
+  remoteCommand('create', 'create a bucket, or publish an existing directory as one', {
+    takes: {
+      ...BUCKET,
+      '--path <DIR>': 'publish this directory of the pool',
+      '--owner <USER>': 'the user who owns the bucket (default: none)',
+      '--uid <NUMBER>': {
+        about: 'the owner of all files stored in it (default: the uid of the user who stores them)',
+        parse: parseOwnerId,
+      },
+      '--gid <NUMBER>': { about: 'the group of those files', parse: parseOwnerId },
+      ...VERSIONING,
+    },
+    help: `
+Without --path, the bucket is the new directory /BUCKET in the pool. With it,
+the bucket's users can read and change every file below DIR, whatever its mode.
+DIR is a path in the pool's mount, or else a path from the root of the pool.
+Buckets cannot be nested.`,
+    examples: [
+      'photos backups --owner backup',
+      'photos raw --path /srv/photos/raw --uid 1000 --gid 1000',
+      'photos vault --object-lock --retention 30d',
+    ],
+    async run({ context, output, pool, open }, { bucket: name, path, owner, uid, gid, ...given }) {
+      const versioning = versioningOf(given);
+      const made = await open(async (client) => {
+        const directory = path === undefined ? undefined : await locate(context, client, path);
+        return client.request({ verb: 'bucket-create', name, directory, owner, uid, gid, versioning });
+      });
+      output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
+      if (made.owner === null) output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
+      printVersioning(output, made);
+      output.result({ pool, ...made });
+    },
+  }),
+  remoteCommand('set', "change a bucket's owner, policy, public access, versioning and Object Lock", {
+    takes: {
+      ...BUCKET,
+      '--owner <USER>': 'give the bucket to this user',
+      '--no-owner': 'leave the bucket without an owner',
+      '--policy <FILE>': "replace the bucket's policy; - is standard input",
+      '--no-policy': "remove the bucket's policy",
+      '--private': "remove the bucket's ACL, and switch all of Block Public Access on",
+      '--no-private': "switch the bucket's Block Public Access off",
+      ...VERSIONING,
+      '--suspend-versioning': { about: 'make no further versions; the existing ones stay', conflicts: ['versioning', 'objectLock'] },
+    },
+    help: `
+Options that are not given keep their values. Versioning can be suspended but
+not removed, and a bucket with Object Lock cannot be suspended. A change of
+--retention applies only to versions that are written later. --policy and
+--no-policy work even if the present policy refuses every user.`,
+    examples: [
+      'photos backups --owner alice',
+      'photos backups --versioning',
+      'photos backups --private --no-policy',
+      'photos backups --object-lock --retention 90d --compliance',
+    ],
+    async run({ output, ask, usage }, { bucket: name, private: isPrivate, ...given }) {
+      const versioning = versioningOf(given);
+      const owner = typeof given.owner === 'boolean' ? null : given.owner;
+      const policy = typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
+      if ([versioning, owner, policy, isPrivate].every((each) => each === undefined))
+        usage('give an option to change, such as --versioning');
+      const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate });
+      if (owner !== undefined) output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
+      if (policy !== undefined) output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
+      if (isPrivate !== undefined) output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
+      if (policy !== undefined || isPrivate !== undefined) output.line(EXPOSURES[changed.public]);
+      if (versioning !== undefined) printVersioning(output, changed);
+    },
+  }),
+  remoteCommand('show', "show a bucket's policy, ACL, ownership, Block Public Access and uploads", {
+    takes: BUCKET,
+    examples: ['photos backups'],
+    async run({ output, ask }, { bucket: name }) {
+      const found = await ask({ verb: 'bucket-show', name });
+      const { path, owner, ownership, policy } = found;
+      const [versioning, lock] = versioningCells(found);
+      const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
+      output.fields({ bucket: name, directory: path ?? '?', owner: owner ?? '-', versioning, lock, uploads: uploadsText(found.uploads) });
+      output.field('public', `${found.public}. ${EXPOSURES[found.public]}`);
+      output.field('blocks', formatNames(found.public_access_blocks));
+      output.field('ownership', ownership ?? '-');
+      output.field('acl', ownership === 'BucketOwnerEnforced' ? 'disabled' : formatNames(grants));
+      output.field('policy', policy === null ? '-' : 'as follows');
+      if (policy !== null) output.fileText(policy.replaceAll('\r\n', '\n').trimEnd());
+      if (found.policy_unreadable)
+        output.warning('the policy cannot be read, so every request is refused; use "ostraka bucket set" with --policy or --no-policy');
+    },
+  }),
+  remoteCommand('list', 'list the buckets with their directories, versioning, Object Lock and public access', {
+    takes: POOL,
+    examples: ['photos'],
+    async run({ output, read }) {
+      const head = ['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'];
+      output.list(await read((client) => allPages(client, 'bucket-list')), noneYet('buckets', 'bucket'), head, rowOf);
+    },
+  }),
+  remoteCommand('delete', 'remove a bucket; no file is deleted', {
+    takes: { ...BUCKET, '--keep-files': 'keep the directory and everything in it' },
+    help: `
+No file is deleted. A bucket that was created with --path is only unpublished.
+Any other bucket must be empty unless --keep-files is given. Unfinished
+multipart uploads are aborted.`,
+    examples: ['photos backups'],
+    async run({ output, pool, send }, { bucket: name, keepFiles = false }) {
+      const gone = await send({ verb: 'bucket-delete', name, keepFiles });
+      const kept = keepFiles || gone.published;
+      output.line(`Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`);
+      output.result({ pool, ...gone, files_kept: kept });
+    },
+  }),
+]);
+
+/** Returns the inode number of a directory in the pool's mount, or else a path from the root of the pool. */
+async function locate({ context, pool, remote }: Session, client: Client, path: string): Promise<number | string> {
+  // An unset shell variable must not publish the whole pool.
+  if (path === '') throw new OperatingError('EINVAL', 'the value of --path is empty', { hint: 'Give / to publish the whole pool.' });
+  const mountpoint = remote ? null : (await requestStatus(client)).mountpoint;
+  if (mountpoint !== null) {
+    const [found, root] = await Promise.all([path, mountpoint].map((each) => stat(each).catch(ignoreFailure)));
+    if (found !== undefined && found.dev === root?.dev) return found.ino;
+  }
+  const place = mountpoint ?? (await lastMountpoint(context));
+  if (place !== undefined && `${resolve(path)}/`.startsWith(`${place}/`)) return resolve(path).slice(place.length) || '/';
+  const inside = posix.normalize(path);
+  // Outside the mount, "." and ".." must not be taken for the root of the pool.
+  if (/^\.\.?(\/|$)/.test(inside))
+    throw new OperatingError('EINVAL', `${remote ? path : resolve(path)} is not in a mount of pool "${pool}"`, {
+      hint: "Give a path in the pool's mount, or a path from the root of the pool.",
+    });
+  return inside;
+}
+
+function rowOf(report: BucketReport): Cell[] {
+  const { bucket, path, owner, uid, gid, created_at: created } = report;
+  const ids = uid === null || gid === null ? '-' : `${uid}:${gid}`;
+  // A daemon of an earlier version does not report `public`.
+  return [bucket, path ?? '?', owner, ids, formatDay(created), ...versioningCells(report), report.public ?? '?'];
+}
+
+/** Returns null for "none". */
+function parsePeriod(text: string, option: string): { count: number; unit: 'days' | 'years' } | null {
+  if (/^(none|off)$/i.test(text.trim())) return null;
+  // A number without a unit would count seconds.
+  const days = /[a-z]/i.test(text) ? (parseDuration(text) ?? NaN) / DAY_MS : NaN;
+  if (!Number.isInteger(days) || days < 1 || days > DEFAULT_RETENTION_MAX.days)
+    invalid(option, text, `Give whole days from 1d to ${DEFAULT_RETENTION_MAX.years}y, such as 30d, 6w or 7y, or give "none".`);
+  // Years include their leap days.
+  return days % 365 === 0 && /\d\s*y/i.test(text) ? { count: days / 365, unit: 'years' } : { count: days, unit: 'days' };
+}
+
+/** Returns undefined if none of the options is given. @throws OperatingError EINVAL */
+function versioningOf(given: Given<typeof VERSIONING> & { readonly suspendVersioning?: boolean }): VersioningRequest | undefined {
+  const { versioning, suspendVersioning, objectLock, retention, compliance, bypass } = given;
+  if (compliance && !retention) fail('EINVAL', '--compliance needs a period', 'Add one, as in --retention 30d.');
+  const change: VersioningRequest = {
+    state: suspendVersioning ? 'suspended' : (versioning ?? objectLock) && 'enabled',
+    objectLock,
+    defaultRetention: retention && { mode: compliance ? 'compliance' : 'governance', ...retention },
+    bypass,
+  };
+  return Object.values(change).some((value) => value !== undefined) ? change : undefined;
+}
+
+/** A daemon of an earlier version reports none of these fields. */
+type State = Partial<Pick<BucketReport, 'versioning' | 'object_lock'>>;
+
+function defaultText({ object_lock: lock }: State): string | undefined {
+  const retention = lock?.default_retention;
+  if (!retention) return undefined;
+  return `${retention.mode}, ${retention.years === null ? plural(retention.days ?? 0, 'day') : plural(retention.years, 'year')}`;
+}
+
+/** Returns the cells VERSIONING and LOCK of a table. */
+function versioningCells(bucket: State): string[] {
+  return [bucket.versioning ?? '-', defaultText(bucket) ?? (bucket.object_lock ? 'enabled' : '-')];
+}
+
+function printVersioning(output: Output, bucket: State): void {
+  const { versioning, object_lock: lock } = bucket;
+  if (!versioning) return;
+  output.line(`Versioning is ${versioning}. Old versions take space until they are deleted.`);
+  if (!lock) return;
+  output.line(`Object Lock is enabled. Default retention: ${defaultText(bucket) ?? 'none'}.`);
+  const users = lock.bypass === 'admins' ? 'Only admins' : "The bucket's owner and admins";
+  output.line(`${users} may bypass governance mode, lift legal holds and weaken the default.`);
+}

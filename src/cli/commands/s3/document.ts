@@ -1,0 +1,29 @@
+/** Reads the policy or other document that a command is given. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import { createReadStream } from 'node:fs';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { ACCOUNT_LIMITS } from '../../../namespace/limits.js';
+
+/** Reads a file, or standard input. It accepts the AWS CLI's file:// before a path, and drops a byte order mark. */
+export async function readDocument(
+  file: string | undefined,
+  what = 'policy',
+  bytesMax: number = ACCOUNT_LIMITS.policyBytes,
+): Promise<string> {
+  if (file === undefined && process.stdin.isTTY)
+    throw new OperatingError('EINVAL', `no ${what} document was given`, { hint: 'Name a file, or give - to type the document.' });
+  const path = file === undefined || file === '-' ? undefined : file.replace(/^file:\/\//, '');
+  const where = path === undefined ? {} : { path };
+  let data = Buffer.alloc(0);
+  try {
+    for await (const piece of path === undefined ? process.stdin : createReadStream(path)) {
+      data = Buffer.concat([data, piece as Buffer]);
+      if (data.length > bytesMax) break;
+    }
+  } catch (error) {
+    throw asOperatingError(error, where);
+  }
+  if (data.length > bytesMax) throw new OperatingError('EFBIG', `a ${what} can have at most ${bytesMax} bytes`, where);
+  if (!isUtf8(data) || data.includes(0)) throw new OperatingError('EINVAL', `the ${what} is not text in UTF-8`, where);
+  return new TextDecoder().decode(data);
+}

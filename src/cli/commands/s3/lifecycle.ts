@@ -1,0 +1,286 @@
+/** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
+import type { ControlRequest, Client } from '../../../admin/operations.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
+import { DAY_MS } from '../../../base/limits.js';
+import { plural } from '../../../base/plural.js';
+import { parseDuration } from '../../../base/values/duration.js';
+import { parseEnd } from '../../../base/values/moment.js';
+import { formatBytes, parseSize } from '../../../base/values/size.js';
+import { filterOf, type Moment, type Noncurrent, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
+import { BUCKET_SETTINGS_BYTES_MAX } from '../../../namespace/limits.js';
+import {
+  addStep,
+  noTotals,
+  type LifecycleAction,
+  type LifecycleReport,
+  type LifecycleTotals,
+} from '../../../pool/lifecycle/lifecycle-report.js';
+import { noun, remoteCommand } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
+import type { Output } from '../../shared/output.js';
+import { repeated, type Given, POOL, unless, invalid } from '../../shared/parameters.js';
+import { nowMs, formatTime } from '../../shared/values.js';
+import { readDocument } from './document.js';
+
+const RULE = {
+  '--prefix <PREFIX>': 'select the keys that begin with this text',
+  '--tag <TAG=VALUE>': repeated('select the objects with this tag'),
+  '--larger-than <SIZE>': 'select the objects above this size',
+  '--smaller-than <SIZE>': 'select the objects below this size',
+  '--expire <AGE|DATE>': 'delete current versions at this age, such as 30d, or from this day on',
+  '--transition <AGE:CLASS>': repeated('move current versions to a storage class'),
+  '--expire-noncurrent <AGE>': 'remove versions this long after they were replaced or deleted',
+  '--transition-noncurrent <AGE:CLASS>': repeated('move such versions to a storage class'),
+  '--keep-noncurrent <COUNT>': 'remove the noncurrent versions of a key, except the newest COUNT',
+  '--expire-markers': 'remove a delete marker once its key has no versions',
+  '--abort-uploads <AGE>': 'abort unfinished multipart uploads at this age',
+  '--disabled': 'store the rule, but do not apply it',
+} as const;
+export type RuleArguments = Partial<Given<typeof RULE>>;
+
+const DRY_RUN = {
+  '-n, --dry-run': 'change nothing, and list what the rules would do',
+  '--at <DATE|DURATION>': 'with --dry-run: judge the present objects as of a later time',
+} as const;
+
+type DryRun = ControlRequest<'lifecycle-run'>['dryRun'];
+
+export const lifecycle = noun(
+  'lifecycle',
+  'expire objects, or change their storage class, by rules',
+  { examples: ['set photos backups old-logs --prefix logs/ --expire 90d'] },
+  [
+    remoteCommand('show|list', 'show the rules of a bucket, or of all buckets', {
+      takes: { ...POOL, '[BUCKET]': 'the bucket' },
+      examples: ['photos', 'photos backups'],
+      async run({ output, pool, read }, { bucket: name }) {
+        const buckets: LifecycleReport[] = [];
+        await read(async (client) => {
+          for (const bucket of await bucketsOf(client, name)) buckets.push(await client.request({ verb: 'lifecycle-show', bucket }));
+        });
+        output.result({ pool, buckets });
+        if (buckets.length === 0) output.line('No bucket has lifecycle rules.');
+        for (const [at, report] of buckets.entries()) {
+          if (at > 0) output.line();
+          printRules(output, report);
+        }
+      },
+    }),
+    remoteCommand('set', 'add or replace a rule, or replace all rules', {
+      takes: {
+        ...POOL,
+        '<BUCKET>': 'the bucket',
+        '[RULE]': 'the name of the rule',
+        '--file <FILE>': 'replace all rules by those in a JSON document; - is standard input',
+        ...RULE,
+        ...DRY_RUN,
+      },
+      help: `
+With RULE, the options describe one rule, which is added or replaces the rule of
+that name. With --file, all rules are replaced by a document in the JSON of
+"aws s3api put-bucket-lifecycle-configuration".
+
+Rules also apply to files that are written through the mount, and to those that
+exist already. They take effect within a minute: try --dry-run first.`,
+      examples: [
+        'photos site logs --prefix log/ --expire 90d --dry-run',
+        'photos site history --expire-noncurrent 30d',
+        'photos site cold --transition 30d:ARCHIVE',
+        'photos site --file rules.json',
+      ],
+      async run({ output, ask, read }, { bucket, rule, file, ...given }) {
+        const [dryRun, change] = [dryRunOf(given), await documentOf(rule, file, given)];
+        if (dryRun === undefined) printRules(output, await ask({ verb: 'lifecycle-set', bucket, ...change }));
+        else await read((client) => run(output, client, bucket, { ...dryRun, ...change }));
+      },
+    }),
+    remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
+      takes: { ...POOL, '<BUCKET>': 'the bucket', '[RULE]': 'the name of the rule', '--all': 'remove all rules' },
+      examples: ['photos backups old-logs', 'photos backups --all'],
+      async run({ output, ask }, { bucket, rule: remove, all = false }) {
+        if (all === (remove !== undefined)) refuse('EINVAL', 'give either the name of a rule or --all');
+        printRules(output, await ask({ verb: 'lifecycle-set', bucket, remove }));
+      },
+    }),
+    remoteCommand('run', 'apply the rules now, or list what they would do', {
+      takes: { ...POOL, '[BUCKET]': 'the bucket (default: all buckets)', ...DRY_RUN },
+      help: `
+A mounted or served pool applies its rules by itself, once a day. This command
+applies them now, and lists each action. A locked version is never removed.
+It also aborts the uploads that have expired by the setting upload-expiry.`,
+      examples: ['photos', 'photos backups --dry-run --at 30d'],
+      async run({ output, open }, given) {
+        const dryRun = dryRunOf(given);
+        await open((client) => run(output, client, given.bucket, dryRun), { quiet: { verb: 'lifecycle-run', dryRun } });
+      },
+    }),
+  ],
+);
+
+function dryRunOf({ dryRun, at }: Given<typeof DRY_RUN>): DryRun {
+  if (at !== undefined && !dryRun) refuse('EINVAL', '--at needs --dry-run');
+  return dryRun && { atMs: at === undefined ? undefined : parseEnd(at, nowMs()) };
+}
+
+async function documentOf(
+  id: string | undefined,
+  file: string | undefined,
+  given: RuleArguments,
+): Promise<{ document: string; merge: boolean }> {
+  const describesRule = Object.keys(given).some((name) => !['pool', 'dryRun', 'at', 'json', 'keyFile', 'endpoint'].includes(name));
+  if (file === undefined && id) return { document: JSON.stringify({ Rules: [ruleOf(id, given)] }), merge: true };
+  if (file === undefined || id !== undefined || describesRule)
+    throw new OperatingError('EINVAL', 'give either the name of a rule with its options, or --file', {
+      hint: 'For example: ostraka lifecycle set POOL BUCKET old-logs --prefix logs/ --expire 90d',
+    });
+  // Indentation is not stored, so a document may be larger than the settings.
+  return { document: await readDocument(file, 'lifecycle configuration', 2 * BUCKET_SETTINGS_BYTES_MAX), merge: false };
+}
+
+async function bucketsOf(client: Client, bucket: string | undefined): Promise<readonly string[]> {
+  return bucket === undefined ? client.request({ verb: 'lifecycle-list' }) : [bucket];
+}
+
+function printRules(output: Output, { bucket, rules, last_pass: last }: LifecycleReport): void {
+  output.line(`Bucket "${bucket}" has ${rules.length === 0 ? 'no lifecycle rules.' : `${plural(rules.length, 'lifecycle rule')}:`}`);
+  for (const rule of rules) {
+    output.line(`  ${rule.ID}${rule.Status === 'Enabled' ? '' : ' (disabled)'}: ${selectionText(rule)}`);
+    for (const text of actionTexts(rule)) output.line(`    ${text}`);
+  }
+  if (last !== null && rules.length > 0) output.line(`The last pass ended at ${formatTime(last.ended_at)}: ${totalsText(last)}.`);
+}
+
+function totalsText({ examined, expired, removed, removed_markers: markers, transitioned, aborted, failed }: LifecycleTotals): string {
+  const counts = [
+    [expired, `${plural(expired, 'object')} deleted`],
+    [removed, `${plural(removed, 'noncurrent version')} removed`],
+    [markers, `${plural(markers, 'delete marker')} removed`],
+    [transitioned, `${plural(transitioned, 'version')} moved to another class`],
+    [aborted, `${plural(aborted, 'upload')} aborted`],
+    [failed, `${failed} failed`],
+  ] as const;
+  const texts = counts.flatMap(([count, text]) => (count === 0 ? [] : text));
+  return `${examined} examined, ${texts.join(', ') || 'nothing to do'}`;
+}
+
+function actionLine({ bucket, action, key, id, rule, storage_class: target, error }: LifecycleAction): string {
+  const details = [id === null ? [] : `id ${id}`, `rule ${rule}`, target === null ? [] : `to ${target}`].flat().join(', ');
+  return `${(error === null ? action : 'failed').padEnd(13)}  ${bucket}/${key}  (${details})${error === null ? '' : `: ${error}`}`;
+}
+
+async function run(output: Output, client: Client, name: string | undefined, dryRun: DryRun): Promise<void> {
+  // A daemon of an older release refuses `withUploads`, and expires no uploads without a rule.
+  const all = name === undefined ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(unless('EPROTO')) : undefined;
+  const totals = noTotals();
+  let count = 0;
+  for (const bucket of all ?? (await bucketsOf(client, name)))
+    for (let step = await client.request({ verb: 'lifecycle-run', bucket, dryRun }); ;) {
+      output.jsonItems(step.actions, count, false);
+      output.lines(step.actions.map(actionLine));
+      count += step.actions.length;
+      addStep(totals, step);
+      if (output.readerGone && dryRun !== undefined) return;
+      await output.drained();
+      output.progress('lifecycle', { details: [totalsText(totals)] });
+      if (!step.next) break;
+      step = await client.request({ verb: 'lifecycle-step', bucket, dryRun, next: step.next });
+    }
+  output.jsonItems([], count, true);
+  output.line(`${dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be'}: ${totalsText(totals)}.`);
+  if (totals.failed > 0) process.exitCode = exitCodes.failed.code;
+}
+
+/** A number without a unit counts days, as it does in S3. */
+function daysOf(option: string, text: string): number {
+  const days = /^\s*\d+\s*$/.test(text) ? Number(text) : (parseDuration(text) ?? NaN) / DAY_MS;
+  return Number.isSafeInteger(days) ? days : invalid(option, text, 'Give whole days, such as 30d, 6w or 1y.');
+}
+
+function momentOf(option: string, text: string): Moment {
+  return /^\s*\d{4}-\d\d-\d\d\s*$/.test(text) ? { Date: text.trim() } : { Days: daysOf(option, text) };
+}
+
+function split(option: string, text: string, separator: RegExp, example: string): [string, string] {
+  const at = text.search(separator);
+  return at < 1 ? invalid(option, text, `Give it as in ${option} ${example}.`) : [text.slice(0, at), text.slice(at + 1)];
+}
+
+function sizeOf(option: string, text: string | undefined): number | undefined {
+  return text === undefined ? undefined : (parseSize(text) ?? invalid(option, text, 'Give a size such as 500K or 2G.'));
+}
+
+function filterOfOptions({ prefix, tag = [], largerThan, smallerThan }: RuleArguments): Rule['Filter'] {
+  // An unset shell variable must not select the whole bucket.
+  if (prefix === '') invalid('--prefix', prefix, 'To select all objects, omit the option.');
+  const Tags = tag.map((each) => split('--tag', each, /=/, 'kind=log')).map(([Key, Value]) => ({ Key, Value }));
+  const conditions = {
+    Prefix: prefix,
+    ObjectSizeGreaterThan: sizeOf('--larger-than', largerThan),
+    ObjectSizeLessThan: sizeOf('--smaller-than', smallerThan),
+  };
+  const count = Object.values(conditions).filter((value) => value !== undefined).length + Tags.length;
+  return count > 1 ? { And: { ...conditions, Tags: Tags.length > 0 ? Tags : undefined } } : { ...conditions, Tag: Tags[0] };
+}
+
+/** The daemon validates the result. @throws OperatingError EINVAL */
+export function ruleOf(id: string, options: RuleArguments): Rule {
+  const { expire, expireMarkers, expireNoncurrent, keepNoncurrent, abortUploads } = options;
+  const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
+    texts?.map((text) => split(option, text, /[:=]/, '30d:ARCHIVE'));
+  if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) invalid('--keep-noncurrent', keepNoncurrent, 'Give a number.');
+  if (keepNoncurrent !== undefined && expireNoncurrent === undefined && options.transitionNoncurrent !== undefined)
+    throw new OperatingError('EINVAL', '--keep-noncurrent would remove the other versions before they are moved', {
+      hint: 'Omit it to keep all versions, or add --expire-noncurrent AGE.',
+    });
+  const older = {
+    NoncurrentDays: expireNoncurrent === undefined ? undefined : daysOf('--expire-noncurrent', expireNoncurrent),
+    NewerNoncurrentVersions: keepNoncurrent === undefined ? undefined : Number(keepNoncurrent),
+  };
+  return {
+    ID: id,
+    Status: options.disabled ? 'Disabled' : 'Enabled',
+    Filter: filterOfOptions(options),
+    // An expiry removes lone delete markers too.
+    Expiration: expire !== undefined ? momentOf('--expire', expire) : expireMarkers && { ExpiredObjectDeleteMarker: true },
+    Transitions: moves('--transition', options.transition)?.map(([age, StorageClass]) => ({
+      ...momentOf('--transition', age),
+      StorageClass,
+    })),
+    NoncurrentVersionExpiration: (expireNoncurrent ?? keepNoncurrent) === undefined ? undefined : older,
+    NoncurrentVersionTransitions: moves('--transition-noncurrent', options.transitionNoncurrent)?.map(([age, StorageClass]) => ({
+      NoncurrentDays: daysOf('--transition-noncurrent', age),
+      StorageClass,
+    })),
+    AbortIncompleteMultipartUpload:
+      abortUploads === undefined ? undefined : { DaysAfterInitiation: daysOf('--abort-uploads', abortUploads) },
+  };
+}
+
+function selectionText(rule: Rule): string {
+  const { prefix, tags, above, below } = filterOf(rule);
+  const parts = [
+    ...(prefix === '' ? [] : [`prefix "${prefix}"`]),
+    ...tags.map(({ Key, Value }) => `tag ${Key}=${Value}`),
+    ...(above === undefined ? [] : [`larger than ${formatBytes(above)}`]),
+    ...(below === undefined ? [] : [`smaller than ${formatBytes(below)}`]),
+  ];
+  return parts.join(', ') || 'all objects';
+}
+
+const when = ({ Days = 0, Date }: Moment): string => (Date === undefined ? `after ${plural(Days, 'day')}` : `from ${Date.slice(0, 10)} on`);
+
+function whenNoncurrent({ NoncurrentDays: Days, NewerNoncurrentVersions: kept }: Noncurrent): string {
+  return [Days === undefined ? [] : when({ Days }), kept === undefined ? [] : `except the newest ${kept}`].flat().join(', ');
+}
+
+function actionTexts(rule: Rule): string[] {
+  const { Expiration: expiry = {}, NoncurrentVersionExpiration: older, AbortIncompleteMultipartUpload: abort } = rule;
+  return [
+    rule.Transitions?.map((move) => `move to ${move.StorageClass} ${when(move)}`) ?? [],
+    (expiry.Days ?? expiry.Date) === undefined ? [] : `delete ${when(expiry)}`,
+    rule.NoncurrentVersionTransitions?.map((move) => `move noncurrent versions to ${move.StorageClass} ${whenNoncurrent(move)}`) ?? [],
+    older === undefined ? [] : `remove noncurrent versions ${whenNoncurrent(older)}`,
+    expiry.ExpiredObjectDeleteMarker === true ? 'remove delete markers without versions' : [],
+    abort === undefined ? [] : `abort uploads ${when({ Days: abort.DaysAfterInitiation })}`,
+  ].flat();
+}

@@ -1,0 +1,240 @@
+/** `ostraka s3` and `ostraka console`: turn the two servers of a pool on and off, and give access to the console and its metrics. */
+import { resolve } from 'node:path';
+import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
+import type { ControlRequest, AnswerOf } from '../../../admin/operations.js';
+import { systemRandom } from '../../../base/async/clock.js';
+import { OperatingError } from '../../../base/errors.js';
+import { parseCount } from '../../../base/values/number.js';
+import { nodeNotRunning } from '../../../config/cluster-settings.js';
+import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../../config/console-settings.js';
+import { storeS3Settings, readDefinition, storeConsoleSettings } from '../../../config/pool-definition.js';
+import {
+  checkCertificate,
+  DEFAULT_LISTEN,
+  DEFAULT_REGION,
+  isExposed,
+  parseDomain,
+  parseRegion,
+  type S3Settings,
+  parseListen,
+  type Listening,
+} from '../../../config/s3-settings.js';
+import { LINK_SECONDS } from '../../../frontend/console/api/limits.js';
+import { digestOf, newSecret } from '../../../frontend/console/api/secrets.js';
+import { LIMIT_NAMES, limitMax, resolveLimits, type LimitName } from '../../../frontend/s3/api/load.js';
+import { parseNetwork } from '../../../frontend/s3/policy/scalars.js';
+import { s3Report, type S3Report, type ConsoleReport, consoleReport } from '../../../monitoring/api/server-report.js';
+import { audited } from '../../shared/audited.js';
+import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
+import { repeated, POOL, fail, type Given, invalid } from '../../shared/parameters.js';
+import { present } from '../../shared/values.js';
+import { askDaemon } from '../../shared/with-pool.js';
+
+const spelled = (name: string): string => name.replaceAll('_', '-');
+const defaults = resolveLimits();
+
+const TLS = {
+  '--cert <FILE>': 'serve HTTPS with this certificate chain, in PEM; it is reloaded when it changes',
+  '--key <FILE>': "the certificate's private key, in PEM",
+} as const;
+const PROXIES = { '--trusted-proxy <CIDR>': repeated('believe X-Forwarded-For and X-Forwarded-Proto from these addresses') } as const;
+
+const HELP = {
+  help: `
+Example:
+  ostraka s3 enable photos
+  ostraka key create photos backup`,
+};
+
+export const s3 = noun('s3', 'turn the S3 API of a pool on or off', HELP, [
+  command('enable', "serve a pool's buckets over the S3 API, now and at every later start", {
+    takes: {
+      ...POOL,
+      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_LISTEN },
+      ...TLS,
+      '--domain <NAME>': 'also accept requests to the host BUCKET.NAME',
+      '--region <NAME>': { about: 'the region', default: DEFAULT_REGION },
+      '--signature-v2': 'also accept the obsolete Signature Version 2',
+      '--block-public-access': 'refuse and ignore public ACLs and bucket policies in all buckets',
+      '--limit <NAME=COUNT>': repeated('change a limit on connections, requests or their rate'),
+      ...PROXIES,
+    },
+    help: `
+The pool's daemon serves S3 at once, and at every later "ostraka mount" or
+"ostraka serve". Each call replaces all earlier options. With port 0 the daemon
+picks a free port at each start, and "ostraka status" shows it.
+
+The limits and their defaults are below. "requests" are those in flight. "rate"
+and "failures" are counted each second. A limit for an address, for a key or for
+anonymous requests keeps its proportion to the total unless you give it.
+
+${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).join('\n')}`,
+    examples: ['photos', 'photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key', 'photos --limit key-rate=500 --trusted-proxy 127.0.0.1'],
+    async run({ context, output, pool }, { domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy, ...given }) {
+      const settings: S3Settings = {
+        ...listeningOf(given),
+        ...(domain !== undefined && { domain: parseDomain(domain) }),
+        region: parseRegion(region),
+        signatureV2,
+        ...(blockPublicAccess && { blockPublicAccess }),
+        ...(limit && { limits: parseLimits(limit) }),
+        ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
+      };
+      await checkCertificate(settings);
+      const report = await configureS3(context, settings);
+      reportEnabled(context, settings, report, 'read the data and replay requests');
+      if (typeof report?.endpoint === 'string') output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
+      else output.paragraph(`S3 is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
+    },
+  }),
+  command('disable', 'stop serving S3; buckets, keys and files are kept', {
+    takes: POOL,
+    examples: ['photos'],
+    async run({ context, output, pool }) {
+      await configureS3(context, undefined);
+      output.line(`S3 is disabled for pool "${pool}".`);
+      output.result({ pool, enabled: false });
+    },
+  }),
+]);
+
+export const webConsole = noun(
+  'console',
+  "serve a pool's web console, metrics and health check",
+  { examples: ['enable photos', 'login photos'] },
+  [
+    command('enable', 'serve the console, now and at every later start', {
+      takes: {
+        ...POOL,
+        '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_CONSOLE_LISTEN },
+        ...TLS,
+        '--domain <NAME>': repeated('accept this host name besides addresses and localhost'),
+        ...PROXIES,
+      },
+      help: `
+The pool's daemon serves the console, /metrics and /healthz at once, and at
+every later "ostraka mount" or "ostraka serve". Each call replaces all earlier
+options. A change of them ends all sessions.`,
+      examples: ['photos', 'photos --listen :443 --cert nas.crt --key nas.key'],
+      async run({ context, folders, output, pool }, { domain, trustedProxy, ...given }) {
+        const metricsTokenSha256 = (await readDefinition(folders, pool)).console?.metricsTokenSha256;
+        const settings: ConsoleSettings = {
+          ...listeningOf(given),
+          ...(domain && { domains: domain.map(parseDomain) }),
+          ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
+          ...(metricsTokenSha256 !== undefined && { metricsTokenSha256 }),
+        };
+        await checkCertificate(settings);
+        const report = await configureConsole(context, settings);
+        reportEnabled(context, settings, report, 'read files and keys, and take over a session');
+        if (typeof report?.url === 'string') {
+          output.line(`Pool "${pool}" serves its console at ${report.url}`);
+          output.line(`Sign in with the link from "ostraka console login ${pool}".`);
+        } else output.paragraph(`The console is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
+      },
+    }),
+    command('disable', 'stop serving the console, and revoke the token for /metrics', {
+      takes: POOL,
+      examples: ['photos'],
+      async run({ context, output, pool }) {
+        await configureConsole(context, undefined);
+        output.line(`The console is disabled for pool "${pool}".`);
+        output.result({ pool, enabled: false });
+      },
+    }),
+    remoteCommand('login', 'print a link that signs you in as the operator', {
+      takes: POOL,
+      help: `
+The link works once, within ${LINK_SECONDS / 60} minutes. Its session can read and change every
+file, and manage disks and users. S3 users sign in with their keys instead.`,
+      examples: ['photos'],
+      async run({ context, output, pool }) {
+        const report =
+          (await askDaemon(context, pool, { verb: 'console-login' })) ??
+          fail('ENOTCONN', `pool "${pool}" is not running`, `Run "ostraka mount" or "ostraka serve ${pool}".`);
+        output.line(report.url);
+        output.result({ pool, ...report });
+      },
+    }),
+    command('token', 'print a new bearer token for /metrics', {
+      takes: POOL,
+      help: `
+Prometheus needs the token unless it connects over the loopback interface. A
+new token replaces the previous one, and is shown only once.`,
+      examples: ['photos > /etc/prometheus/ostraka.token'],
+      async run({ context, folders, output, pool }) {
+        const settings = (await readDefinition(folders, pool)).console;
+        if (settings === undefined) fail('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
+        const token = newSecret(systemRandom);
+        await configureConsole(context, { ...settings, metricsTokenSha256: digestOf(token) });
+        output.line(token);
+        output.result({ pool, token });
+      },
+    }),
+  ],
+);
+
+/** @param risk what others can do to a server without TLS */
+function reportEnabled({ output, pool }: Session, settings: Listening, report: object | null, risk: string): void {
+  const warnings = present(
+    isExposed(settings) && `this is plain HTTP, so others on the network can ${risk}. Use --cert and --key for HTTPS.`,
+  );
+  output.warnings(warnings);
+  output.result({ pool, enabled: true, ...report, warnings });
+}
+
+async function configureS3(session: Session, settings: S3Settings | undefined): Promise<S3Report | null> {
+  const { folders, pool } = session;
+  const store = (): Promise<void> => storeS3Settings(folders, pool, settings);
+  // Only a running node passes the shared settings on to its cluster.
+  return (await configure(session, { verb: 's3', settings }, store, settings !== undefined)) ?? s3Report(settings);
+}
+
+async function configureConsole(session: Session, settings: ConsoleSettings | undefined): Promise<ConsoleReport | null> {
+  const store = (): Promise<void> => storeConsoleSettings(session.folders, session.pool, settings);
+  return (await configure(session, { verb: 'console', settings }, store)) ?? consoleReport(settings);
+}
+
+/** Sends a server's settings to the pool's daemon. If none runs, it calls `store` and returns undefined. */
+async function configure<R extends ControlRequest<'s3' | 'console'>>(
+  { context, folders, pool }: Session,
+  request: R,
+  store: () => Promise<void>,
+  needsNode = false,
+): Promise<AnswerOf<R['verb']> | undefined> {
+  const answer = await askDaemon(context, pool, request);
+  if (answer !== undefined) return answer;
+  const [{ verb, settings }, definition] = [request, await readDefinition(folders, pool)];
+  if (definition.cluster !== undefined && needsNode) throw nodeNotRunning(pool, definition.cluster);
+  await refuseWaitingMount(definition);
+  await refuseOpenPool(definition);
+  await audited(context, pool, `${verb}-${settings === undefined ? 'disable' : 'enable'}`, { settings }, store);
+  // A daemon reads the settings after it opens its socket. One that has started meanwhile either sees them or is found here.
+  return askDaemon(context, pool, request);
+}
+
+/** @throws OperatingError EINVAL */
+export function listeningOf({ listen, cert, key }: Given<typeof TLS> & { readonly listen: string }): Listening {
+  if ((cert === undefined) !== (key === undefined))
+    throw new OperatingError('EINVAL', '--cert and --key must be given together', { hint: 'If one file holds both, give it twice.' });
+  return { ...parseListen(listen), ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }) };
+}
+
+/** Parses arguments of the form NAME=COUNT. @throws OperatingError EINVAL */
+export function parseLimits(texts: readonly string[]): Partial<Record<LimitName, number>> {
+  const limits: Partial<Record<LimitName, number>> = {};
+  for (const text of texts) {
+    const [, given = '', value = ''] = /^([^=]*)=(.*)$/.exec(text) ?? [];
+    const name = LIMIT_NAMES.find((each) => spelled(each) === spelled(given.trim().toLowerCase()));
+    if (name === undefined) invalid('--limit', text, `Give NAME=COUNT, where NAME is one of ${LIMIT_NAMES.map(spelled).join(', ')}.`);
+    const count = parseCount(value) ?? 0;
+    if (count < 1 || count > limitMax(name)) invalid('--limit', text, `Give ${spelled(name)} a count from 1 to ${limitMax(name)}.`);
+    limits[name] = count;
+  }
+  return limits;
+}
+
+export function parseProxy(text: string): string {
+  if (parseNetwork(text.trim()) !== undefined) return text.trim();
+  return invalid('--trusted-proxy', text, 'Give an address or a network, such as 127.0.0.1, 10.0.0.0/8 or fd00::/8.');
+}

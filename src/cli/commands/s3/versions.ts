@@ -1,0 +1,165 @@
+/** `ostraka versions FILE`: lists, restores and deletes the versions of a file in a versioned bucket. */
+import { Buffer } from 'node:buffer';
+import { open, realpath, stat, unlink, type FileHandle } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import type { ObjectPlace } from '../../../admin/api/paths.js';
+import type { Client } from '../../../admin/operations.js';
+import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { ROOT_INO } from '../../../index/schema/inode-row.js';
+import { remoteCommand } from '../../shared/command.js';
+import type { Output } from '../../shared/output.js';
+import { fail } from '../../shared/parameters.js';
+import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
+import { formatTime, present, formatSize } from '../../shared/values.js';
+
+export const versions = remoteCommand('versions', 'list or restore the versions of a file in a versioned bucket', {
+  takes: {
+    ...ON_POOL,
+    '<FILE>': 'a file or directory on a mounted pool or in POOL',
+    '--restore <ID>': 'make a copy of this version the current one',
+    '--to <PATH>': 'with --restore: write the version to this new file or into this directory, and leave FILE as it is',
+    '--delete <ID>': { about: 'delete this version or delete marker permanently', conflicts: ['restore'] },
+    '--bypass-governance': 'with --delete: delete a version that is retained in governance mode',
+  },
+  help: `
+FILE need not exist any more. For a directory, the versions of all files below
+it are listed. A restored version becomes a new version, so nothing is lost.`,
+  examples: [
+    '/srv/photos/docs/plan.odt',
+    '/srv/photos/docs/plan.odt --restore 00000000000004d2',
+    '/srv/photos/docs/plan.odt --restore null --to ~/old.odt',
+  ],
+  async run({ context, output, usage }, { pool: named, file, restore, to, delete: removed, bypassGovernance = false }) {
+    if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
+    if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
+    const local = named === undefined ? await splitPath(file) : undefined;
+    const verb = removed !== undefined ? 'version-delete' : restore !== undefined && to === undefined ? 'version-restore' : 'version-list';
+    await withPath(context, named, local?.directory ?? file, verb, async ({ client, pool, place: { ino = ROOT_INO }, path }) => {
+      const rest = local?.rest ?? path.slice(1);
+      const place = await client.request({ verb: 'version-locate', ino, rest });
+      const subject = { file, pool, ...place };
+      if (restore !== undefined && to !== undefined) {
+        const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
+        output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
+        output.result({ ...subject, restored: restore, to: copy });
+      } else if (restore !== undefined) {
+        const version = await client.request({ verb: 'version-restore', ...place, id: restore });
+        output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
+        output.result({ ...subject, restored: restore, version });
+      } else if (removed !== undefined) {
+        await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
+        output.line(`Deleted version ${removed} of ${file}.`);
+        output.result({ ...subject, deleted: removed });
+      } else {
+        const all = await versionsAt(client, place);
+        if (all.length === 0 && (local?.rest ?? place.key) !== '')
+          fail(
+            'ENOENT',
+            `${file} has no versions in the bucket "${place.bucket}"`,
+            'Give its directory to list the versions of all files there.',
+          );
+        output.result({ ...subject, versions: all });
+        print(output, place.key, all);
+      }
+    });
+  },
+});
+
+type VersionName = ObjectPlace & { readonly id: string };
+
+/** Splits a path into its last directory that exists and the names below that. Symbolic links are followed as far as they lead. */
+async function splitPath(file: string): Promise<{ directory: string; rest: string }> {
+  const names: string[] = [];
+  for (let path = file; ; path = dirname(path))
+    try {
+      const real = await realpath(path);
+      if ((await stat(real)).isDirectory()) return { directory: real, rest: names.join('/') };
+      return { directory: dirname(real), rest: [basename(real), ...names].join('/') };
+    } catch (thrown) {
+      const error = asOperatingError(thrown, { path: file });
+      const isMissing = isErrno(error, 'ENOENT') || isErrno(error, 'ENOTDIR');
+      if (!isMissing || ['', '.', '..'].includes(basename(path))) throw error;
+      names.unshift(basename(path));
+    }
+}
+
+async function fetchAll(client: Client, place: ObjectPlace, below: boolean): Promise<VersionReport[]> {
+  const found: VersionReport[] = [];
+  for (;;) {
+    const last = found.at(-1);
+    const after = last && { key: Buffer.from(last.key).toString('base64'), id: last.id };
+    const { items } = await client.request({ verb: 'version-list', ...place, below, after });
+    if (items.length === 0) return found;
+    found.push(...items);
+  }
+}
+
+/** A path may have been a file at one time and a directory at another. */
+async function versionsAt(client: Client, { bucket, key }: ObjectPlace): Promise<VersionReport[]> {
+  const own = key === '' ? [] : await fetchAll(client, { bucket, key }, false);
+  return own.concat(await fetchAll(client, { bucket, key: key === '' ? '' : `${key}/` }, true));
+}
+
+/** The mount can give a file a time that is no date. */
+function timeText(seconds: number): string {
+  return seconds >= 0 && seconds < Date.UTC(9999, 0) / 1000 ? formatTime(seconds) : `@${seconds}`;
+}
+
+function notesOf({ latest, delete_marker: isMarker, retention, legal_hold: isHeld }: VersionReport): string {
+  const retained = retention !== null && `${retention.mode} until ${timeText(retention.until)}`;
+  return present(latest && 'latest', isMarker && 'delete marker', retained, isHeld && 'legal hold').join(', ');
+}
+
+function print(output: Output, key: string, versions: readonly VersionReport[]): void {
+  const isTree = versions.some((each) => each.key !== key);
+  const rows = versions.map((each) => [
+    each.id,
+    ...(isTree ? [each.key.slice(key === '' ? 0 : key.length + 1) || '.'] : []),
+    timeText(each.modified_at),
+    formatSize(each.size),
+    notesOf(each),
+  ]);
+  if (rows.length === 0) output.line('There are no versions below this directory.');
+  else output.table(['VERSION', ...(isTree ? ['FILE'] : []), 'MODIFIED', 'SIZE', 'NOTES'], rows, [isTree ? 3 : 2]);
+}
+
+/** Writes a version to a new file, which may be on any file system, and returns its path. A failure removes the file. */
+async function copyOut(output: Output, client: Client, version: VersionName, to: string, name: string): Promise<string> {
+  const read = (from: number): Promise<VersionPiece> => client.request({ verb: 'version-read', ...version, from });
+  const first = await read(0);
+  const path = (await stat(to).catch(ignoreFailure))?.isDirectory() === true ? join(to, name) : to;
+  const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
+    const error = asOperatingError(thrown, { path });
+    if (error.code !== 'EEXIST') throw error;
+    throw new OperatingError('EEXIST', `${path} exists`, { hint: 'Give a new name with --to.' });
+  });
+  try {
+    await fill(output, target, first, read);
+    await target.sync();
+    return path;
+  } catch (error) {
+    await unlink(path).catch(ignoreFailure);
+    throw asOperatingError(error, { path });
+  } finally {
+    await target.close();
+  }
+}
+
+async function fill(output: Output, target: FileHandle, first: VersionPiece, read: (from: number) => Promise<VersionPiece>): Promise<void> {
+  const { size, etag, modified } = first;
+  for (let at = 0; at < size;) {
+    const piece = at === 0 ? first : await read(at);
+    if (piece.etag !== etag || piece.size !== size) throw new OperatingError('ESTALE', 'the file changed while it was copied');
+    const data = Buffer.from(piece.data, 'base64');
+    // Leaving out the zeros keeps a sparse file sparse.
+    if (!data.some((byte) => byte !== 0)) at += data.length;
+    else for (const start = at; at < start + data.length;) at += (await target.write(data, at - start, undefined, at)).bytesWritten;
+    output.progress('Restoring', { fraction: at / size, details: [`${formatBytes(at)} of ${formatBytes(size)}`] });
+  }
+  await target.truncate(size);
+  // Node takes a negative number for the current time, but not a negative string.
+  const time = String(modified.seconds + modified.nanoseconds / 1e9);
+  await target.utimes(time, time);
+}

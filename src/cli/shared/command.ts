@@ -1,0 +1,160 @@
+/** Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs. */
+import { Argument, Option, type Command } from 'commander';
+import type { Requester } from '../../admin/operations.js';
+import type { Context } from './context.js';
+import type { Takes, Given, Parameter } from './parameters.js';
+import { resolveArguments } from './pool-arguments.js';
+import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
+
+/** The context of a running command. Its functions reach the pool that the command's argument names. */
+export interface Session extends Context {
+  /** The session itself, for a command that takes it apart. */
+  readonly context: Session;
+  /** It is empty if the command names no pool. */
+  readonly pool: string;
+  /** Such as "disk add". */
+  readonly title: string;
+  /** The verb as it was typed, which may be an alias. */
+  readonly typedVerb: string | undefined;
+  /** Ends the command with a usage error. */
+  readonly usage: (message: string) => never;
+  readonly open: <T>(work: Work<T>, options?: WithPoolOptions) => Promise<T>;
+  /** Works like `open`, for work that changes nothing. */
+  readonly read: <T>(work: Work<T>) => Promise<T>;
+  /** Sends a single request. The table of operations decides whether a closed pool is opened read-only for it. */
+  readonly send: Requester;
+  /** Works like `send`, and prints the pool's name and the answer if `--json` was given. */
+  readonly ask: Requester;
+}
+
+interface Help {
+  /** The text after the options. It may have an "Example:" of its own. */
+  readonly help?: string;
+  /** The words after the command's name, for each example. */
+  readonly examples?: readonly string[];
+}
+
+interface Declaration<T extends Takes> extends Help {
+  /** The arguments in their order, and the options. `--json`, `--key-file` and `--endpoint` are added. */
+  readonly takes: T;
+  readonly run: (session: Session, given: Given<T>) => Promise<unknown>;
+}
+
+/** Adds a command to its parent. */
+export type Declared = (parent: Command, context: Context, hidden?: boolean) => Command;
+
+/** These verbs never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help omits it. */
+const NEEDS_NO_KEY = /^(unmount|restart|status|list|iostat|sync|demo|events|alert|install-helper|completion|systemd uninstall)\b/;
+
+const titleOf = (command: Command): string => (command.parent?.parent ? `${titleOf(command.parent)} ` : '') + command.name();
+
+/** @param names the name and its aliases, separated by bars */
+function addCommand(parent: Command, names: string, description: string, { help, examples }: Help, hidden = false): Command {
+  const [name = '', ...aliases] = names.split('|');
+  const added = parent.command(name, { hidden }).aliases(aliases).description(description);
+  const lines = examples?.map((words) => `  ostraka ${titleOf(added)} ${words}`.trimEnd());
+  const parts = [help?.trim(), lines && `Example:\n${lines.join('\n')}`].filter((part) => part !== undefined);
+  return added.addHelpText('after', `\n${parts.join('\n\n')}\n`);
+}
+
+/** Declares a command that has sub-commands. */
+export function noun(name: string, description: string, help: Help, commands: readonly Declared[]): Declared {
+  return (parent, context) => {
+    const added = addCommand(parent, name, description, help).addOption(new Option('--endpoint <URL>').hideHelp());
+    for (const add of commands) add(added, context);
+    return added;
+  };
+}
+
+/** Adds an argument or an option, and returns the name of its value. */
+function addParameter(to: Command, spelling: string, { about, collect, choices, required, conflicts = [], ...rest }: Parameter): string {
+  const added = spelling.startsWith('-') ? new Option(spelling, about) : new Argument(spelling, about);
+  if (rest.default !== undefined) added.default(rest.default);
+  if (choices !== undefined) added.choices(choices);
+  if (added instanceof Argument) {
+    to.addArgument(added);
+    return (/\w+/.exec(spelling)?.[0] ?? '').replace(/^NAME$/, 'POOL').toLowerCase();
+  }
+  if (collect !== undefined) added.argParser((text, earlier) => collect(text, earlier as never));
+  to.addOption(added.makeOptionMandatory(required === true).conflicts([...conflicts]));
+  return added.attributeName();
+}
+
+function declaring(worksRemotely: boolean) {
+  return <const T extends Takes>(names: string, description: string, { takes, run, ...help }: Declaration<T>): Declared =>
+    (parent, context, hidden) => {
+      const added = addCommand(parent, names, description, help, hidden);
+      const parameters = Object.entries(takes).map(([spelling, each]) => {
+        const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
+        return { ...parameter, name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'), key: addParameter(added, spelling, parameter) };
+      });
+      const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
+        if (!parameters.some(({ name }) => name === flags.split(' ')[0])) added.addOption(new Option(flags, about).hideHelp(hides));
+      };
+      addUnlessOwn('--json', 'print JSON', false);
+      addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(added)));
+      addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
+      // commander fills the arguments from the left, so `begin` looks for missing ones if the optional pool comes first.
+      if ('[POOL]' in takes) for (const argument of added.usage(added.usage()).registeredArguments) argument.argOptional();
+      return added.action(async () => {
+        const [session, given] = await begin(context, added, parameters, worksRemotely);
+        await run(session, given as Given<T>).finally(() => context.output.endProgress());
+      });
+    };
+}
+
+const KEY_FILE_HELP = 'unlock an encrypted pool with the key or passphrase in this file; - means standard input';
+
+/** Declares a command that works only on this machine, and refuses `--endpoint`. */
+export const command = declaring(false);
+/** Declares a command that also works with `--endpoint`. It must respect `Context.remote`. */
+export const remoteCommand = declaring(true);
+
+type Added = Parameter & { readonly name: string; readonly key: string };
+
+/** Checks and converts the command line. A command that refuses `--endpoint` has touched nothing by then. */
+async function begin(context: Context, chosen: Command, parameters: readonly Added[], worksRemotely: boolean): Promise<[Session, unknown]> {
+  const usage = (message: string): never => chosen.error(`error: ${message}`);
+  const [title, values] = [titleOf(chosen), chosen.processedArgs as unknown[]];
+  const options = chosen.optsWithGlobals<{ json?: true; keyFile?: string; endpoint?: string; [key: string]: unknown }>();
+  const positional = parameters.filter(({ name }) => !name.startsWith('-'));
+  context.output.wantsJson = options.json === true;
+  const trailing = parameters.some(({ key }) => key === 'endpoint') ? undefined : options.endpoint;
+  const endpoint = context.endpoint ?? trailing;
+  if (context.endpoint !== undefined && trailing !== undefined) usage("option '--endpoint <URL>' is given twice");
+  if (positional[0]?.name === '[POOL]') {
+    if (values.at(-1) === undefined) values.unshift(options.pool);
+    else if (options.pool !== undefined) usage('give the pool either as an argument or with --pool');
+    values.length = positional.length;
+    const missing = positional.find((_, place) => place > 0 && values[place] === undefined);
+    if (missing !== undefined) usage(`missing required argument '${missing.name.slice(1, -1)}'`);
+    if (endpoint !== undefined && values[0] === undefined) usage('with --endpoint, give the pool and a path from its root');
+  }
+  if (endpoint === undefined) await resolveArguments(context, chosen);
+  else {
+    const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined)?.name;
+    if (!worksRemotely) usage(`"ostraka ${title}" works only on the pool's own machine, and not with --endpoint`);
+    if ((refused ?? options.keyFile) !== undefined) usage(`option '${refused ?? '--key-file'}' cannot be used with --endpoint`);
+  }
+  const raw = { ...options, ...Object.fromEntries(positional.map(({ key }, place) => [key, values[place]])) };
+  const given: Record<string, unknown> = { ...raw };
+  for (const { key, name, parse } of parameters)
+    if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
+  const remote = endpoint === undefined ? undefined : (await import('./remote.js')).remotePools(context.output, endpoint);
+  const pool = typeof given.pool === 'string' ? given.pool : '';
+  const session: Session = {
+    ...{ ...context, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] },
+    get context() {
+      return session;
+    },
+    open: (work, how) => withPool(session, pool, title, work, how),
+    read: (work) => session.open(work, { quiet: true }),
+    send: (request) => session.open((client) => client.request(request), { quiet: request }),
+    async ask(request) {
+      const answer = await session.send(request);
+      context.output.result(Object.assign({ pool }, answer));
+      return answer;
+    },
+  };
+  return [session, given];
+}

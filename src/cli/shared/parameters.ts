@@ -1,0 +1,112 @@
+/** Describes the arguments and options of a command, and infers the types of their values from how they are spelled. */
+import { OWNER_ID_MAX } from '../../admin/limits.js';
+import { OperatingError, type ErrnoName, isErrno } from '../../base/errors.js';
+import { DAY_MS } from '../../base/limits.js';
+import { parseDuration } from '../../base/values/duration.js';
+import { parseEnd } from '../../base/values/moment.js';
+import { parseCount } from '../../base/values/number.js';
+import { nowSeconds } from './values.js';
+
+export interface Parameter {
+  readonly about: string;
+  /** Combines the values of an option that is repeated. */
+  readonly collect?: (text: string, earlier: never) => unknown;
+  /** Converts the value, if there is one. @throws OperatingError EINVAL */
+  readonly parse?: (value: never, option: string) => unknown;
+  readonly default?: string | readonly [];
+  readonly choices?: readonly string[];
+  readonly required?: true;
+  readonly conflicts?: readonly string[];
+  /** The option cannot be combined with `--endpoint`. */
+  readonly local?: true;
+}
+
+/** Maps each spelling, such as `<USER>`, `[FILE]` or `--dry-run`, to its description or its details. */
+export type Takes = Readonly<Record<string, string | Parameter>>;
+
+/** The values of a command line: `user` for `<USER>`, `dryRun` for `--dry-run`, and `pool` for `<NAME>`. */
+export type Given<T extends Takes> = { readonly [K in keyof T as KeyOf<K>]: Values<T>[K] };
+
+type Word<S> = S extends `${infer C}${infer Rest}` ? (C extends '>' | ']' | '[' | '.' | '|' | ' ' ? '' : `${C}${Word<Rest>}`) : '';
+type Camel<S extends string> = S extends `${infer Head}-${infer Rest}` ? `${Head}${Capitalize<Camel<Rest>>}` : S;
+type ArgumentKey<S extends string> = S extends 'NAME' ? 'pool' : Lowercase<S>;
+type OptionKey<S> = Camel<Word<S extends `no-${infer Name}` ? Name : S>>;
+type KeyOf<K> = K extends `${string}--${infer S}`
+  ? OptionKey<S>
+  : K extends `${infer Mark}${infer S}`
+    ? Mark extends '-'
+      ? Word<S>
+      : ArgumentKey<Word<S>>
+    : never;
+
+type Text<K, P> = P extends { choices: readonly (infer Choice)[] } ? Choice : K extends `${string}...${'>' | ']'}` ? string[] : string;
+type Plain<K, P> = K extends `--no-${string}` ? boolean : K extends `${string}${'>' | ']'}` ? Text<K, P> : true;
+type Converted<K, P> = P extends { parse: (...given: never) => infer V }
+  ? V
+  : P extends { collect: (...given: never) => infer V }
+    ? V
+    : Plain<K, P>;
+type Absent<K, P> = K extends `<${string}` | `[${string}...]`
+  ? never
+  : P extends { default: unknown } | { required: true }
+    ? never
+    : undefined;
+type Values<T> = { [K in keyof T]: Converted<K, T[K]> | Absent<K, T[K]> };
+
+export const POOL = { '<NAME>': 'the pool' } as const;
+
+export const append = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];
+
+/** The names of policies, groups and operations contain no commas, so one word may list several. */
+export const splitNames = (word: string): string[] => word.split(',').map((name) => name.trim());
+
+type Collected = Parameter & { readonly collect: typeof append };
+
+export const repeated = (about: string): Collected => ({ about: `${about}; may be repeated`, collect: append });
+export const names = (about: string): Collected => ({
+  ...repeated(about),
+  collect: (word, earlier = []) => [...earlier, ...splitNames(word)],
+});
+
+/** @throws OperatingError EINVAL */
+export function invalid(option: string, text: string, hint: string): never {
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${option}`, { hint });
+}
+
+/** A duration of more than 100 years is taken for a typing error. */
+const DURATION_MS_MAX = 100 * 365 * DAY_MS;
+
+/** Parses a duration into whole seconds. */
+export function parseSeconds(text: string, option: string): number {
+  const ms = parseDuration(text) ?? Infinity;
+  return ms <= DURATION_MS_MAX ? Math.ceil(ms / 1000) : invalid(option, text, 'Give a duration such as 30m, 12h or 7d.');
+}
+
+/** Parses a time in the future into seconds since 1970. */
+export const parseUntil = (text: string): number => Math.ceil(parseEnd(text, nowSeconds() * 1000) / 1000);
+export const parseExpiry = (text: string): number | undefined => (/^\s*(never|none)\s*$/i.test(text) ? undefined : parseUntil(text));
+
+export function parseLast(text: string): number {
+  return parseCount(text) ?? fail('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');
+}
+
+export function parseOwnerId(text: string, option: string): number {
+  if (/^\s*\d+\s*$/.test(text) && Number(text) <= OWNER_ID_MAX) return Number(text);
+  return invalid(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "id -${option === '--uid' ? 'u' : 'g'} USER" prints it.`);
+}
+
+/** Throws from within an expression. */
+export function fail(code: ErrnoName, message: string, hint: string): never {
+  throw new OperatingError(code, message, { hint });
+}
+
+/** Returns a rejection handler that expects one error, and passes the others on. */
+export const unless =
+  (code: ErrnoName) =>
+  (error: unknown): undefined => {
+    if (!isErrno(error, code)) throw error;
+  };
+
+export function needsConfirmation(what: string): OperatingError {
+  return new OperatingError('EALREADY', `${what} Nothing was changed.`, { hint: 'To proceed, run the command again with --yes.' });
+}

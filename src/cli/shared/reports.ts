@@ -1,0 +1,81 @@
+/** The parts of the status that several commands print. */
+import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
+import type { HealResult } from '../../durability/repair/heal.js';
+import type { ClassReport, Survival } from '../../monitoring/api/class-report.js';
+import type { UploadsSummary } from '../../monitoring/api/server-report.js';
+import type { StatusReport, DiskReport } from '../../monitoring/api/status-report.js';
+import { activePeriods, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import type { Output, Labelled } from './output.js';
+import { formatSize, formatTime, formatSince, present } from './values.js';
+
+function survivalText({ survives, survives_now: now }: Survival): string {
+  return now === survives ? plural(survives, 'lost disk') : `${plural(now, 'more lost disk')} now, ${survives} when healthy`;
+}
+
+/** Returns the lines about the index and the conversion. The only class of a pool gets a line too, instead of a table. */
+export function classFields({ classes, index, awaiting_conversion: awaiting }: StatusReport): Labelled {
+  if (!classes || !index || !awaiting) return {};
+  const [only, other] = classes;
+  const data = only === undefined || other !== undefined ? '' : `data: ${survivalText(only)}; `;
+  const amount = `${formatBytes(awaiting.bytes)} in ${plural(awaiting.files, 'file')}`;
+  return {
+    survives: `${data}index: ${survivalText(index)}`,
+    'to convert': awaiting.complete ? awaiting.files > 0 && amount : `at least ${amount}`,
+  };
+}
+
+export function printClassTable(output: Output, classes: readonly ClassReport[]): void {
+  const rows = classes.map(({ name, code, compression, group, disks, survives, survives_now: now, ...space }) => {
+    const sizes = [space.stored_bytes, space.free_bytes].map(formatSize);
+    return [
+      name,
+      code,
+      compression,
+      `${group ?? 'all'} (${disks})`,
+      ...sizes,
+      survives,
+      now < survives ? output.colours.red(String(now)) : now,
+    ];
+  });
+  output.table(['CLASS', 'CODE', 'COMPRESSION', 'DISKS', 'STORED', 'FREE', 'SURVIVES', 'NOW'], rows, [4, 5, 6, 7]);
+}
+
+/** Returns undefined if there are no unfinished uploads. */
+export function uploadsText(uploads: UploadsSummary | undefined): string | undefined {
+  const { count = 0, bytes = 0, oldest_at: oldest = null } = uploads ?? {};
+  return oldest === null
+    ? undefined
+    : `${count} unfinished, holding ${formatBytes(bytes)}; the oldest was started at ${formatTime(oldest)}`;
+}
+
+/** "24 hourly, 30 daily" */
+export function scheduleText(schedule: Schedule): string {
+  return activePeriods(schedule)
+    .map((period) => `${schedule[period]} ${period}`)
+    .join(', ');
+}
+
+/** "All 12345 blobs are intact, counted 3 min ago." */
+export function countText(
+  found: Pick<HealResult, 'whole' | 'blobs' | 'endangeredBlobs' | 'outBlobs' | 'damagedRows' | 'countedAt'>,
+): string {
+  const when = `counted ${formatSince(found.countedAt)}`;
+  if (found.whole) return `${found.blobs === 1 ? '' : 'All '}${plural(found.blobs, 'blob is', 'blobs are')} intact, ${when}.`;
+  const lacking = present(
+    found.endangeredBlobs > 0 && `${plural(found.endangeredBlobs, 'lacks', 'lack')} shards`,
+    found.outBlobs > 0 && `${plural(found.outBlobs, 'has', 'have')} shards on offline disks`,
+    found.damagedRows > 0 && `${plural(found.damagedRows, 'has', 'have')} a damaged row in the index`,
+  );
+  return `Of ${plural(found.blobs, 'blob')}, ${lacking.join(', ')}; ${when}.`;
+}
+
+/** The cells that `status` and `disk list` have in common. The witness of a cluster is in etcd, whose space "cluster status" shows. */
+export function diskCells({ colours }: Output, disk: DiskReport): Record<'path' | 'state' | 'errors', string> & { hasSpace: boolean } {
+  return {
+    path: disk.role === 'witness' ? `${disk.path} (witness)` : disk.path,
+    state: disk.state === 'online' ? colours.green(disk.state) : colours.red(disk.state),
+    errors: disk.errors === 0 ? '0' : colours.red(String(disk.errors)),
+    hasSpace: disk.present && !disk.path.startsWith('etcd://'),
+  };
+}

@@ -1,0 +1,47 @@
+/** Tests the spellings of the paths of `ostraka snapshot restore`. A plain directory stands for the mount point. */
+import { mkdir, realpath, symlink } from 'node:fs/promises';
+import t from 'tap';
+import { sourceNames, targetNames } from '../../../../src/cli/commands/pools/snapshot.js';
+
+const top = await realpath(t.testdir());
+const mount = `${top}/mnt`;
+await mkdir(`${mount}/sub`, { recursive: true });
+await symlink('mnt/sub', `${top}/link`);
+await symlink('/etc', `${mount}/now-a-link`);
+const home = process.cwd();
+t.afterEach(() => {
+  process.chdir(home);
+});
+
+t.test('the path to restore', async (t) => {
+  const cases: [cwd: string, text: string, names: string][] = [
+    [top, '/', ''],
+    [top, 'a//b/', 'a/b'],
+    [top, '/a/b', 'a/b'],
+    [top, mount, ''],
+    [top, `${mount}/gone/b`, 'gone/b'],
+    [top, 'mnt/gone', 'gone'],
+    [top, `${mount}-2/a`, `${mount}-2/a`.slice(1)],
+    [top, `${top}/link/a`, 'sub/a'],
+    [top, `${mount}/now-a-link/a`, 'now-a-link/a'],
+    [top, `${mount}/.ostraka/snapshots/s/a`, 'a'],
+    [top, '.ostraka/snapshots/s', ''],
+    [`${mount}/sub`, '.', 'sub'],
+    [`${mount}/sub`, '../a', 'a'],
+    [`${mount}/sub`, '/a', 'a'],
+  ];
+  for (const [cwd, text, names] of cases) {
+    process.chdir(cwd);
+    t.equal((await sourceNames(text, mount, 's')).join('/'), names, `${text} in ${cwd}`);
+  }
+  process.chdir(top);
+  for (const text of ['', '../a', '.ostraka/snapshots/other/a', '.ostraka/stats'])
+    await t.rejects(sourceNames(text, mount, 's'), { code: 'EINVAL' }, text);
+});
+
+t.test('the target', async (t) => {
+  t.same(await targetNames(`${mount}/etc/old`, mount), ['etc', 'old']);
+  t.same(await targetNames('etc/old', undefined), ['etc', 'old']);
+  t.same(await targetNames('/restored-files/old', mount), ['restored-files', 'old']);
+  for (const text of ['/etc/old', `${mount}/.ostraka/snapshots/s/a`]) await t.rejects(targetNames(text, mount), { code: 'EINVAL' }, text);
+});
