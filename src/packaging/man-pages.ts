@@ -181,6 +181,7 @@ function mainPage(program: Command, title: string): ManPage {
         'the directory of logs and local state (default: /var/lib/ostraka for root, otherwise ~/.local/state/ostraka)',
       ),
       ...item('OSTRAKA_RUN_DIR', 'the directory of sockets (default: /run/ostraka for root, otherwise $XDG_RUNTIME_DIR/ostraka)'),
+      ...item('OSTRAKA_TOKEN', 'the token for --endpoint'),
       ...item('NO_COLOR', 'turns colours off'),
     ]),
     ...section('.SH', 'EXAMPLE', notes.blocks.get('Example') ?? []),

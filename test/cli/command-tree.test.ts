@@ -4,6 +4,7 @@ import t from 'tap';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { foldersOf } from '../../src/config/folders.js';
+import { textAfterHelp } from '../../src/packaging/man-pages.js';
 import { readSources } from '../support/sources.js';
 
 const silent = { write: () => true };
@@ -51,7 +52,8 @@ t.test('the commands and options that hints and examples name exist', async (t) 
   t.equal(faultOf(['disk', 'fix']), 'ostraka disk has no command fix');
   t.equal(faultOf(['unmount', 'NAME', '--force']), 'ostraka unmount has no option --force');
   const suggestion = /(?:"|: |; |&& |^ {2}|\\n {2})ostraka ([a-z](?:(?! {2}|\\n)[^"'`|&;>\n])*)/gm;
-  const found = (await readSources('src', ['.ts'])).flatMap(({ path, text }) =>
+  const helps = withDescendants(program).map((command) => ({ path: nameOf(command), text: textAfterHelp(command) }));
+  const found = [...(await readSources('src', ['.ts'])), ...helps].flatMap(({ path, text }) =>
     [...text.matchAll(suggestion)].map(([, line = '']) => ({ path, fault: faultOf(line.replace(/[.,]$/, '').split(' ')) })),
   );
   t.ok(found.length > 100, 'the pattern finds them');
