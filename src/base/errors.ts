@@ -107,6 +107,6 @@ export function asOperatingError(thrown: unknown, detail: ErrorDetail = {}): Ope
 }
 
 /** Rejects a caller's request by throwing an `OperatingError`. */
-export function refuse(code: ErrnoName, message: string): never {
-  throw new OperatingError(code, message);
+export function refuse(code: ErrnoName, message: string, hint?: string): never {
+  throw new OperatingError(code, message, { hint });
 }

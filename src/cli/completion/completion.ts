@@ -1,6 +1,6 @@
 /** `ostraka completion`: prints the completion script for a shell, or the pool names that such a script asks for. */
 import type { Command } from 'commander';
-import { OperatingError, orElse } from '../../base/errors.js';
+import { orElse, refuse } from '../../base/errors.js';
 import { foldersOf, type Folders } from '../../config/folders.js';
 import { definedPools } from '../../config/pool-definition.js';
 import { type Declared, command } from '../shared/command.js';
@@ -28,15 +28,14 @@ Example:
   ostraka completion fish | source
   source <(ostraka completion bash)
   source <(ostraka completion zsh)`,
-    async run({ folders, output }, { shell, pools: wantsPools }) {
-      if (wantsPools) {
-        const pools = await poolNames(folders);
-        output.result({ pools });
-        return output.lines(pools);
-      }
-      if (shell === undefined) throw new OperatingError('EINVAL', 'no shell was given', { hint: `Give one of ${SHELLS.join(', ')}.` });
-      const script = completionScript(await wholeProgram(), shell);
-      output.result({ shell, script });
-      output.fileText(script.trimEnd());
-    },
+  }).action(async ({ folders, output }, { shell, pools: wantsPools }) => {
+    if (wantsPools) {
+      const pools = await poolNames(folders);
+      output.result({ pools });
+      return output.lines(pools);
+    }
+    if (shell === undefined) refuse('EINVAL', 'no shell was given', `Give one of ${SHELLS.join(', ')}.`);
+    const script = completionScript(await wholeProgram(), shell);
+    output.result({ shell, script });
+    output.fileText(script.trimEnd());
   });

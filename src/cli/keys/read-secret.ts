@@ -5,7 +5,7 @@ import { realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { NewSlot } from '../../base/crypto/key-slots.js';
 import { Secret } from '../../base/crypto/secret.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWord } from '../../base/printable.js';
@@ -51,7 +51,7 @@ export function isTyped({ output }: KeyContext, file: string | undefined): file 
 /** Works like `readSecretFile`, but refuses an empty file, and warns if other users can read it. */
 export async function readKeyFile({ output }: KeyContext, file: string): Promise<Secret> {
   const secret = await readSecretFile(file);
-  if (file === STANDARD_INPUT && secret.length === 0) throw new OperatingError('EINVAL', 'standard input holds no key');
+  if (file === STANDARD_INPUT && secret.length === 0) refuse('EINVAL', 'standard input holds no key');
   if (secret.length === 0) throw new OperatingError('EINVAL', 'the key file is empty', { path: resolve(file) });
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
   if (found?.isFile() === true && (found.mode & 0o044) !== 0)
@@ -63,7 +63,7 @@ export async function readKeyFile({ output }: KeyContext, file: string): Promise
 export async function askPassphrase({ output }: KeyContext, question: string): Promise<Secret> {
   nativeIo().forbidCoreDumps();
   const secret = new Secret((await output.askSecret(question)) ?? '');
-  if (secret.length === 0) throw new OperatingError('EACCES', 'no passphrase was entered', { hint: 'Nothing was changed.' });
+  if (secret.length === 0) refuse('EACCES', 'no passphrase was entered', 'Nothing was changed.');
   return secret;
 }
 
@@ -124,7 +124,7 @@ async function askTwice(context: KeyContext, option: string): Promise<Secret> {
     });
   const secret = await askPassphrase(context, 'New passphrase: ');
   if (secret.reveal().equals((await askPassphrase(context, 'Repeat the new passphrase: ')).reveal())) return secret;
-  throw new OperatingError('EINVAL', 'the two passphrases differ', { hint: 'Nothing was changed. Run the command again.' });
+  return refuse('EINVAL', 'the two passphrases differ', 'Nothing was changed. Run the command again.');
 }
 
 export const REMEMBER_HELP = "store the key file's path in the pool's definition, so that later commands need no --key-file";
@@ -138,7 +138,7 @@ export async function pathToRemember(file: string | undefined): Promise<string> 
   // Reading a missing file reports it.
   if (path !== undefined && !/^\/(dev\/(fd\/|stdin$)|proc\/)/.test(path) && (await stat(path).catch(ignoreFailure))?.isFile() !== false)
     return path;
-  throw new OperatingError('EINVAL', 'only the path of a regular key file can be remembered', { hint: 'Give --key-file FILE.' });
+  return refuse('EINVAL', 'only the path of a regular key file can be remembered', 'Give --key-file FILE.');
 }
 
 export function printRecoveryKey(output: { line(text?: string): void; paragraph(text: string): void }, recoveryKey: string): void {

@@ -30,15 +30,16 @@ export interface Session extends Context {
 interface Help {
   /** The text after the options. It may have an "Example:" of its own. */
   readonly help?: string;
-  /** The words after the command's name, for each example. */
+  /** The words after the command's name, for each example. Without any, the example names only a pool. */
   readonly examples?: readonly string[];
 }
 
 interface Declaration<T extends Takes> extends Help {
   /** The arguments in their order, and the options. `--json`, `--key-file` and `--endpoint` are added. */
   readonly takes: T;
-  readonly run: (session: Session, given: Given<T>) => Promise<unknown>;
 }
+
+type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<unknown>;
 
 /** Adds a command to its parent. */
 export type Declared = (parent: Command, context: Context, hidden?: boolean) => Command;
@@ -49,7 +50,8 @@ const NEEDS_NO_KEY = /^(unmount|restart|status|list|iostat|sync|demo|events|aler
 const titleOf = (command: Command): string => (command.parent?.parent ? `${titleOf(command.parent)} ` : '') + command.name();
 
 /** @param names the name and its aliases, separated by bars */
-function addCommand(parent: Command, names: string, description: string, { help, examples }: Help, hidden = false): Command {
+function addCommand(parent: Command, names: string, description: string, about: Help, hidden = false): Command {
+  const { help, examples = /^Example/m.test(help ?? '') ? undefined : ['photos'] } = about;
   const [name = '', ...aliases] = names.split('|');
   const added = parent.command(name, { hidden }).aliases(aliases).description(description);
   const lines = examples?.map((words) => `  ostraka ${titleOf(added)} ${words}`.trimEnd());
@@ -58,13 +60,15 @@ function addCommand(parent: Command, names: string, description: string, { help,
 }
 
 /** Declares a command that has sub-commands. */
-export function noun(name: string, description: string, help: Help, commands: readonly Declared[]): Declared {
-  return (parent, context) => {
-    const added = addCommand(parent, name, description, help).addOption(new Option('--endpoint <URL>').hideHelp());
-    for (const add of commands) add(added, context);
-    return added;
-  };
-}
+export const noun = (name: string, description: string, help: Help) => ({
+  of:
+    (commands: readonly Declared[]): Declared =>
+    (parent, context) => {
+      const added = addCommand(parent, name, description, help).addOption(new Option('--endpoint <URL>').hideHelp());
+      for (const add of commands) add(added, context);
+      return added;
+    },
+});
 
 /** Adds an argument or an option, and returns the name of its value. */
 function addParameter(to: Command, spelling: string, { about, collect, choices, required, conflicts = [], ...rest }: Parameter): string {
@@ -81,26 +85,34 @@ function addParameter(to: Command, spelling: string, { about, collect, choices, 
 }
 
 function declaring(worksRemotely: boolean) {
-  return <const T extends Takes>(names: string, description: string, { takes, run, ...help }: Declaration<T>): Declared =>
-    (parent, context, hidden) => {
-      const added = addCommand(parent, names, description, help, hidden);
-      const parameters = Object.entries(takes).map(([spelling, each]) => {
-        const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
-        return { ...parameter, name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'), key: addParameter(added, spelling, parameter) };
-      });
-      const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
-        if (!parameters.some(({ name }) => name === flags.split(' ')[0])) added.addOption(new Option(flags, about).hideHelp(hides));
-      };
-      addUnlessOwn('--json', 'print JSON', false);
-      addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(added)));
-      addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
-      // commander fills the arguments from the left, so `begin` looks for missing ones if the optional pool comes first.
-      if ('[POOL]' in takes) for (const argument of added.usage(added.usage()).registeredArguments) argument.argOptional();
-      return added.action(async () => {
-        const [session, given] = await begin(context, added, parameters, worksRemotely);
-        await run(session, given as Given<T>).finally(() => context.output.endProgress());
-      });
-    };
+  return <const T extends Takes>(names: string, description: string, { takes, ...help }: Declaration<T>) => ({
+    action:
+      (run: Action<T>): Declared =>
+      (parent, context, hidden) => {
+        const added = addCommand(parent, names, description, help, hidden);
+        const parameters = addParameters(added, takes, worksRemotely);
+        return added.action(async () => {
+          const [session, given] = await begin(context, added, parameters, worksRemotely);
+          await run(session, given as Given<T>).finally(() => context.output.endProgress());
+        });
+      },
+  });
+}
+
+function addParameters(to: Command, takes: Takes, worksRemotely: boolean): Added[] {
+  const parameters = Object.entries(takes).map(([spelling, each]) => {
+    const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
+    return { ...parameter, name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'), key: addParameter(to, spelling, parameter) };
+  });
+  const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
+    if (!parameters.some(({ name }) => name === flags.split(' ')[0])) to.addOption(new Option(flags, about).hideHelp(hides));
+  };
+  addUnlessOwn('--json', 'print JSON', false);
+  addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(to)));
+  addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
+  // commander fills the arguments from the left, so `begin` looks for missing ones if the optional pool comes first.
+  if ('[POOL]' in takes) for (const argument of to.usage(to.usage()).registeredArguments) argument.argOptional();
+  return parameters;
 }
 
 const KEY_FILE_HELP = 'unlock an encrypted pool with the key or passphrase in this file; - means standard input';

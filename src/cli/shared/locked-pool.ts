@@ -2,7 +2,7 @@
 import type { Client } from '../../admin/operations.js';
 import { taskPages } from '../../admin/paging.js';
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
-import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Folders } from '../../config/folders.js';
 import { findDefinition } from '../../config/pool-definition.js';
@@ -21,12 +21,8 @@ export async function hasUsed(folders: Folders, name: string, feature: OptionalF
   if (definition === undefined) return false;
   const outages = await PlannedOutages.load(folders, definition);
   const disks = await inspectDisks(definition.members.map(({ directory }) => directory).filter((path) => !outages.covers(path)));
-  return disks.some(
-    (disk) =>
-      !(disk instanceof OperatingError) &&
-      disk.superblock.membership.poolId === definition.poolId &&
-      disk.superblock.features?.includes(feature),
-  );
+  const superblocks = disks.flatMap((disk) => (disk instanceof OperatingError ? [] : [disk.superblock]));
+  return superblocks.some(({ membership, features }) => membership.poolId === definition.poolId && features?.includes(feature));
 }
 
 /**
@@ -57,8 +53,7 @@ async function refuseLocks(context: Context, name: string, verb: string): Promis
     if (code === 'EBUSY') throw thrown;
     throw new OperatingError('EPERM', `pool "${name}" may hold locked files, and cannot be opened to find out: ${message}`, { hint });
   });
-  if (locks.holds_locks)
-    throw new OperatingError('EPERM', `pool "${name}" holds files that are locked ${formatLockEnd(locks.holds_locks_until)}`, { hint });
+  if (locks.holds_locks) refuse('EPERM', `pool "${name}" holds files that are locked ${formatLockEnd(locks.holds_locks_until)}`, hint);
 }
 
 async function heldSnapshots(client: Client): Promise<ListedSnapshot[]> {
@@ -77,12 +72,12 @@ async function refuseHeldSnapshots(context: Context, name: string, verb: string)
     if (code === 'EBUSY') throw thrown;
     const problem = `pool "${name}" may have held snapshots, and cannot be opened to find out: ${message}`;
     if (isEncrypted && context.unlocked === undefined && code !== 'ENXIO')
-      throw new OperatingError('EACCES', problem, { hint: `Give its key with --key-file FILE. ${hint}` });
+      refuse('EACCES', problem, `Give its key with --key-file FILE. ${hint}`);
     context.output.warning(problem);
     return [];
   });
   const [last] = held.sort((a, b) => (b.held_until ?? 0) - (a.held_until ?? 0));
   if (last === undefined) return;
   const others = held.length === 1 ? '' : `, and ${plural(held.length - 1, 'other snapshot is', 'other snapshots are')} held too`;
-  throw new OperatingError('EPERM', `snapshot "${last.name}" is held until ${formatTime(last.held_until ?? 0)}${others}`, { hint });
+  refuse('EPERM', `snapshot "${last.name}" is held until ${formatTime(last.held_until ?? 0)}${others}`, hint);
 }

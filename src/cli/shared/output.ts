@@ -3,7 +3,7 @@
  * newlines, also in a pipe, which may end at a terminal. A verb therefore prints names as they are, and cannot forget to escape one.
  */
 import { Buffer } from 'node:buffer';
-import { OperatingError } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { decodeName, printable, printableJson } from '../../base/printable.js';
 import { withSnakeCase } from '../../monitoring/api/json.js';
 import { progressView, type Progress, type ProgressView } from './progress.js';
@@ -185,7 +185,7 @@ export class Output {
 
   /** @throws OperatingError EINVAL if standard output is a terminal */
   refuseBinaryOnTerminal(hint: string): void {
-    if (this.out.isTTY === true) throw new OperatingError('EINVAL', 'binary data is not written to a terminal', { hint });
+    if (this.out.isTTY === true) refuse('EINVAL', 'binary data is not written to a terminal', hint);
   }
 
   /** Prints an error: its message, the disk and path unless they appear twice already, and the remedy. For a bug it prints the stack. */

@@ -1,6 +1,6 @@
 /** Describes the arguments and options of a command, and infers the types of their values from how they are spelled. */
 import { OWNER_ID_MAX } from '../../admin/limits.js';
-import { OperatingError, type ErrnoName, isErrno } from '../../base/errors.js';
+import { OperatingError, type ErrnoName, isErrno, refuse } from '../../base/errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { parseEnd } from '../../base/values/moment.js';
@@ -70,7 +70,7 @@ export const names = (about: string): Collected => ({
 
 /** @throws OperatingError EINVAL */
 export function invalid(option: string, text: string, hint: string): never {
-  throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${option}`, { hint });
+  refuse('EINVAL', `"${text}" is not a valid value for ${option}`, hint);
 }
 
 /** A duration of more than 100 years is taken for a typing error. */
@@ -87,17 +87,12 @@ export const parseUntil = (text: string): number => Math.ceil(parseEnd(text, now
 export const parseExpiry = (text: string): number | undefined => (/^\s*(never|none)\s*$/i.test(text) ? undefined : parseUntil(text));
 
 export function parseLast(text: string): number {
-  return parseCount(text) ?? fail('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');
+  return parseCount(text) ?? refuse('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');
 }
 
 export function parseOwnerId(text: string, option: string): number {
   if (/^\s*\d+\s*$/.test(text) && Number(text) <= OWNER_ID_MAX) return Number(text);
   return invalid(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "id -${option === '--uid' ? 'u' : 'g'} USER" prints it.`);
-}
-
-/** Throws from within an expression. */
-export function fail(code: ErrnoName, message: string, hint: string): never {
-  throw new OperatingError(code, message, { hint });
 }
 
 /** Returns a rejection handler that expects one error, and passes the others on. */

@@ -4,7 +4,7 @@ import { resolve, isAbsolute, join, posix } from 'node:path';
 import type { Place } from '../../admin/api/paths.js';
 import type { Client, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Folders } from '../../config/folders.js';
 import { findDefinition, readDefinition } from '../../config/pool-definition.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
@@ -12,7 +12,6 @@ import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Session } from './command.js';
 import type { Context } from './context.js';
-import { fail } from './parameters.js';
 import { pathResolver } from './physical-path.js';
 import { type OpenedPool, closing } from './with-pool.js';
 
@@ -49,7 +48,7 @@ export async function withPath<T>(
   const { names, mounted } = await inPool(text, await lastMountpoint(session));
   // Outside the mount, "." must not be taken for the root of the pool.
   if (names.length === 0 && !mounted && !isAbsolute(text))
-    fail('EINVAL', `${text} is not in a mount of pool "${pool}"`, 'Write / for the entire pool.');
+    refuse('EINVAL', `${text} is not in a mount of pool "${pool}"`, 'Write / for the entire pool.');
   const path = `/${names.join('/')}`;
   return session.open((client, opened) => work({ ...opened, client, pool, place: { path }, path }), { quiet: { verb } });
 }
@@ -62,7 +61,7 @@ export async function lastMountpoint({ folders, pool, remote }: Session): Promis
 /** Returns the absolute path of something that the daemon is to open. Another machine has another working directory. */
 export function serverPath({ remote }: Context, text: string): string {
   if (remote && !isAbsolute(text))
-    fail('EINVAL', `"${text}" is a relative path`, 'With --endpoint, give an absolute path of that machine.');
+    refuse('EINVAL', `"${text}" is a relative path`, 'With --endpoint, give an absolute path of that machine.');
   return resolve(text);
 }
 
@@ -113,7 +112,7 @@ async function belowMount(text: string, mountpoint: string): Promise<string[] | 
 
 /** Converts a path into names from the pool's root. @throws OperatingError EINVAL */
 export async function inPool(text: string, mountpoint: string | undefined): Promise<{ names: string[]; mounted: boolean }> {
-  if (text === '') throw new OperatingError('EINVAL', 'the path is empty', { hint: 'Write / for the entire pool.' });
+  if (text === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
   const below = mountpoint === undefined ? undefined : await belowMount(text, mountpoint);
   const names = below ?? namesOf(posix.normalize(text));
   if (names[0] === '..') throw new OperatingError('EINVAL', `${text} is outside the pool`, { path: text });

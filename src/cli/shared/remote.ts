@@ -3,14 +3,14 @@ import { AdminClient } from '../../admin/http/client.js';
 import type { Client, ControlRequest } from '../../admin/operations.js';
 import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
+import { refuse } from '../../base/errors.js';
 import type { Output } from './output.js';
-import { fail } from './parameters.js';
 import { isLoopbackHost } from './values.js';
 
 /** @throws OperatingError EINVAL if the endpoint or the token is not valid */
 export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => Client {
   const token =
-    process.env.OSTRAKA_TOKEN || fail('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
+    process.env.OSTRAKA_TOKEN || refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
   const connect = (pool: string | undefined): Client => {
     // With a task, the server answers long work step by step, as the control socket does.
     const [api, task] = [new AdminClient({ endpoint, token, pool }), newUuid(systemRandom)];

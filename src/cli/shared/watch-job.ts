@@ -5,7 +5,7 @@
 import { InvalidArgumentError } from 'commander';
 import type { ControlRequest, Client } from '../../admin/operations.js';
 import { systemClock } from '../../base/async/clock.js';
-import { OperatingError, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { parseRate, formatBytes } from '../../base/values/size.js';
 import { type JobRun, isActive, type Job } from '../../durability/jobs/progress.js';
@@ -54,8 +54,8 @@ export function requestJob<K extends Kind>(client: Client, kind: K, action: JobA
 
 /** @throws OperatingError EIO with the job's message if the job failed; ECANCELED if it was cancelled */
 export function refuseFailed({ job }: JobAnswer): void {
-  if (job.state === 'failed') throw new OperatingError('EIO', `${job.kind} failed: ${job.message ?? 'no reason given'}`);
-  if (job.state === 'cancelled') throw new OperatingError('ECANCELED', `${job.kind} was cancelled`);
+  if (job.state === 'failed') refuse('EIO', `${job.kind} failed: ${job.message ?? 'no reason given'}`);
+  if (job.state === 'cancelled') refuse('ECANCELED', `${job.kind} was cancelled`);
 }
 
 /** Returns the result of a job that has ended. @throws OperatingError as `refuseFailed` does, if there is no result */

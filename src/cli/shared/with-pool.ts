@@ -83,12 +83,8 @@ export async function withPool<T>(context: Context, name: string, verb: string, 
  * Connects to the pool's daemon, or starts one. It waits for a limited time while other commands keep the pool busy.
  * @throws OperatingError EBUSY if the pool stays busy
  */
-async function joinOrLaunch(
-  context: Context,
-  definition: PoolDefinition,
-  verb: string,
-  { quiet = false, showsProgress = true, repairs = false }: WithPoolOptions,
-): Promise<Joined | Launched> {
+async function joinOrLaunch(context: Context, definition: PoolDefinition, verb: string, how: WithPoolOptions): Promise<Joined | Launched> {
+  const { quiet = false, showsProgress = true, repairs = false } = how;
   const { folders, output } = context;
   const progress = (text: string): void => {
     if (showsProgress) output.note(text);

@@ -34,7 +34,7 @@ import type { Context } from '../../shared/context.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
-import { fail, invalid, unless } from '../../shared/parameters.js';
+import { invalid, unless } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { formatSize, present } from '../../shared/values.js';
 import { withDaemon } from '../../shared/with-pool.js';
@@ -81,37 +81,36 @@ Example:
     --disk 's3://big/a?endpoint=https://h1:9100' --zone h1 \\
     --disk 's3://big/b?endpoint=https://h2:9100' --zone h2 \\
     --disk 's3://big/c?endpoint=https://h3:9100' --zone h3`,
-  async run({ context, output, pool: name }, given) {
-    const etcd = must(etcdSettingsOf(given), '--etcd is required');
-    const disks = parseStoreDisks(given.disk, given.zone ?? []);
-    const zones = disks.map(({ zone }) => zone);
-    const code = given.code === undefined ? defaultCode(disks.length) : parseCode(given.code);
-    checkCode(code, zones);
-    const partitions = inRange(parseCount(given.partitions), given.partitions, '--partitions', 1, PARTITIONS_MAX);
-    const leaseMs = parseDuration(given.lease);
-    const leaseSeconds = inRange(leaseMs && leaseMs / 1000, given.lease, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, ' of seconds');
-    if (!given.encrypt && given.keyFile !== undefined)
-      fail('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
-    const recoveryKey = newRecoveryKey(systemRandom);
-    const secrets = given.encrypt && (() => firstSecrets(context, recoveryKey, []));
-    const { createCluster } = await import('../../../node/membership.js');
-    const progress = (done: number): void =>
-      output.progress('Creating', { fraction: done / partitions, details: [`${done} of ${partitions} partitions`] });
-    const found = await withEtcd({ name, etcd }, (kv) =>
-      createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }),
-    );
-    const [warnings, notes] = [[...etcdWarnings(etcd), ...found], [describeZoneLoss(code, zones)]];
-    output.warnings(warnings);
-    output.line(
-      `Cluster "${name}" is ready: ${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
-    );
-    for (const note of notes) output.paragraph(note);
-    const keyFile = given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
-    output.line(`On each machine, run: ostraka cluster join ${name} ${formatEtcdOptions(etcd)}${keyFile}`);
-    if (secrets !== undefined) printRecoveryKey(output, recoveryKey);
-    const stores = disks.map(({ address, zone }) => ({ address, zone: zone ?? null }));
-    output.result({ name, code: formatCode(code), partitions, stores, warnings, notes, ...(secrets && { recovery_key: recoveryKey }) });
-  },
+}).action(async ({ context, output, pool: name }, given) => {
+  const etcd = must(etcdSettingsOf(given), '--etcd is required');
+  const disks = parseStoreDisks(given.disk, given.zone ?? []);
+  const zones = disks.map(({ zone }) => zone);
+  const code = given.code === undefined ? defaultCode(disks.length) : parseCode(given.code);
+  checkCode(code, zones);
+  const partitions = inRange(parseCount(given.partitions), given.partitions, '--partitions', 1, PARTITIONS_MAX);
+  const leaseMs = parseDuration(given.lease);
+  const leaseSeconds = inRange(leaseMs && leaseMs / 1000, given.lease, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, ' of seconds');
+  if (!given.encrypt && given.keyFile !== undefined)
+    refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
+  const recoveryKey = newRecoveryKey(systemRandom);
+  const secrets = given.encrypt && (() => firstSecrets(context, recoveryKey, []));
+  const { createCluster } = await import('../../../node/membership.js');
+  const progress = (done: number): void =>
+    output.progress('Creating', { fraction: done / partitions, details: [`${done} of ${partitions} partitions`] });
+  const found = await withEtcd({ name, etcd }, (kv) =>
+    createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }),
+  );
+  const [warnings, notes] = [[...etcdWarnings(etcd), ...found], [describeZoneLoss(code, zones)]];
+  output.warnings(warnings);
+  output.line(
+    `Cluster "${name}" is ready: ${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
+  );
+  for (const note of notes) output.paragraph(note);
+  const keyFile = given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
+  output.line(`On each machine, run: ostraka cluster join ${name} ${formatEtcdOptions(etcd)}${keyFile}`);
+  if (secrets !== undefined) printRecoveryKey(output, recoveryKey);
+  const stores = disks.map(({ address, zone }) => ({ address, zone: zone ?? null }));
+  output.result({ name, code: formatCode(code), partitions, stores, warnings, notes, ...(secrets && { recovery_key: recoveryKey }) });
 });
 
 function inRange(value: number | undefined, text: string, option: string, min: number, max: number, unit = ''): number {
@@ -146,43 +145,42 @@ its zone unless they are given.
 Example:
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400 \\
     --zone h1 --listen 0.0.0.0:9000`,
-  async run({ context, folders, output, pool: name }, { advertise, peerListen, start = true, ...given }) {
-    const etcd = must(etcdSettingsOf(given), '--etcd is required');
-    const earlier = await findDefinition(folders, name);
-    const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
-    if (!isPoolName(node))
-      fail('EINVAL', `"${node}" is not a valid name for a node`, 'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.');
-    if (given.zone !== undefined) checkZone(given.zone);
-    const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
-    await checkCertificate(listening);
-    const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
-    const keyFile = given.rememberKeyFile && (await pathToRemember(context.keyFile));
-    const { joinCluster } = await import('../../../node/membership.js');
-    const advertised = await withEtcd({ name, etcd }, async (kv) => {
-      const own = earlier?.cluster?.node;
-      const known = own && (await readRegistry(kv)).nodes.get(own.name);
-      const { host, port } = advertise ?? known ?? { host: await addressTowards(etcd.endpoints), port: PEER_PORT };
-      const listen = peerListen ?? (advertise === undefined && known !== undefined ? own?.listen : undefined) ?? { host, port };
-      await joinCluster(folders, kv, { cluster: name, etcd, name: node, listen, zone: given.zone ?? known?.zone, host, port });
-      return { host, port };
-    });
-    const definition = await changeDefinition(folders, name, (before) => ({
-      ...before,
-      s3: keepsS3 ? before.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false },
-      ...(keyFile !== undefined && before.encryption !== undefined && { encryption: { keyFile } }),
-    }));
-    const warnings = etcdWarnings(etcd);
-    if (!keepsS3 && isExposed(listening)) warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
-    output.warnings(warnings);
-    output.line(`This machine has joined cluster "${name}" as node "${node}", at ${formatListen(advertised)}.`);
-    const keys = start ? await unlockPool(context, definition) : undefined;
-    await beginAction(context, name, 'cluster-join', { node, ...advertised })('ok');
-    const launch = { folders, pool: name, mountpoint: undefined, work: SERVE, mountOptions: '', keys, foreground: false };
-    const launched = start ? await launchDaemon({ ...launch, progress: (text) => output.note(text) }) : undefined;
-    if (launched === undefined) output.line(`Start the node with: ostraka serve ${name}`);
-    else output.line(launched.endpoint === undefined ? 'The node is running.' : `The node serves S3 at ${launched.endpoint}`);
-    output.result({ name, node, started: start, endpoint: launched?.endpoint ?? null, warnings });
-  },
+}).action(async ({ context, folders, output, pool: name }, { advertise, peerListen, start = true, ...given }) => {
+  const etcd = must(etcdSettingsOf(given), '--etcd is required');
+  const earlier = await findDefinition(folders, name);
+  const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
+  if (!isPoolName(node))
+    refuse('EINVAL', `"${node}" is not a valid name for a node`, 'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.');
+  if (given.zone !== undefined) checkZone(given.zone);
+  const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
+  await checkCertificate(listening);
+  const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
+  const keyFile = given.rememberKeyFile && (await pathToRemember(context.keyFile));
+  const { joinCluster } = await import('../../../node/membership.js');
+  const advertised = await withEtcd({ name, etcd }, async (kv) => {
+    const own = earlier?.cluster?.node;
+    const known = own && (await readRegistry(kv)).nodes.get(own.name);
+    const { host, port } = advertise ?? known ?? { host: await addressTowards(etcd.endpoints), port: PEER_PORT };
+    const listen = peerListen ?? (advertise === undefined && known !== undefined ? own?.listen : undefined) ?? { host, port };
+    await joinCluster(folders, kv, { cluster: name, etcd, name: node, listen, zone: given.zone ?? known?.zone, host, port });
+    return { host, port };
+  });
+  const definition = await changeDefinition(folders, name, (before) => ({
+    ...before,
+    s3: keepsS3 ? before.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false },
+    ...(keyFile !== undefined && before.encryption !== undefined && { encryption: { keyFile } }),
+  }));
+  const warnings = etcdWarnings(etcd);
+  if (!keepsS3 && isExposed(listening)) warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
+  output.warnings(warnings);
+  output.line(`This machine has joined cluster "${name}" as node "${node}", at ${formatListen(advertised)}.`);
+  const keys = start ? await unlockPool(context, definition) : undefined;
+  await beginAction(context, name, 'cluster-join', { node, ...advertised })('ok');
+  const launch = { folders, pool: name, mountpoint: undefined, work: SERVE, mountOptions: '', keys, foreground: false };
+  const launched = start ? await launchDaemon({ ...launch, progress: (text) => output.note(text) }) : undefined;
+  if (launched === undefined) output.line(`Start the node with: ostraka serve ${name}`);
+  else output.line(launched.endpoint === undefined ? 'The node is running.' : `The node serves S3 at ${launched.endpoint}`);
+  output.result({ name, node, started: start, endpoint: launched?.endpoint ?? null, warnings });
 });
 
 /** @throws OperatingError EINVAL */
@@ -199,7 +197,7 @@ function parseAdvertised(advertise: string): Address {
 /** @throws OperatingError EINVAL */
 function parsePeerListen(text: string): Address {
   const listen = parseListen(text);
-  if (listen.port === 0) throw new OperatingError('EINVAL', '--peer-listen needs a fixed port');
+  if (listen.port === 0) refuse('EINVAL', '--peer-listen needs a fixed port');
   return listen;
 }
 
@@ -225,7 +223,7 @@ async function addressTowards(urls: readonly string[]): Promise<string> {
   const addresses = found.filter((address) => address !== undefined);
   const chosen = addresses.find((address) => !/^(127\.|::1$)/.test(address)) ?? addresses[0];
   if (chosen !== undefined) return chosen;
-  throw new OperatingError('EINVAL', "this machine's address cannot be determined", { hint: 'Give it with --advertise.' });
+  return refuse('EINVAL', "this machine's address cannot be determined", 'Give it with --advertise.');
 }
 
 const status = remoteCommand('status', "show a cluster's nodes, leaders and health", {
@@ -235,26 +233,25 @@ const status = remoteCommand('status', "show a cluster's nodes, leaders and heal
     ...KNOWN_ETCD,
   },
   examples: ['big'],
-  async run({ context, folders, output, pool, remote, send }, { check = false, ...given }) {
-    // With --endpoint, this refuses the other options for etcd.
-    etcdSettingsOf(given);
-    const target = remote ? undefined : await findTarget(folders, pool, given);
-    const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
-    const partitions = await Promise.all(
-      report.partitions.map(async (partition): Promise<PartitionHealth> => {
-        if (!partition.ready) return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
-        const answer = remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
-        if (answer instanceof OperatingError) return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
-        const problems = answer?.problems.map(({ message }) => message) ?? [];
-        return { ...partition, health: answer?.health ?? 'unknown', problems, used_bytes: answer?.used_bytes ?? null };
-      }),
-    );
-    print(output, report, partitions);
-    const online = [...report.etcd, ...report.nodes].every((each) => each.online);
-    const healthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');
-    output.result({ ...report, partitions, healthy });
-    if (check && !healthy) process.exitCode = exitCodes.found.code;
-  },
+}).action(async ({ context, folders, output, pool, remote, send }, { check = false, ...given }) => {
+  // With --endpoint, this refuses the other options for etcd.
+  etcdSettingsOf(given);
+  const target = remote ? undefined : await findTarget(folders, pool, given);
+  const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
+  const partitions = await Promise.all(
+    report.partitions.map(async (partition): Promise<PartitionHealth> => {
+      if (!partition.ready) return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
+      const answer = remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
+      if (answer instanceof OperatingError) return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
+      const problems = answer?.problems.map(({ message }) => message) ?? [];
+      return { ...partition, health: answer?.health ?? 'unknown', problems, used_bytes: answer?.used_bytes ?? null };
+    }),
+  );
+  print(output, report, partitions);
+  const online = [...report.etcd, ...report.nodes].every((each) => each.online);
+  const healthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');
+  output.result({ ...report, partitions, healthy });
+  if (check && !healthy) process.exitCode = exitCodes.found.code;
 });
 
 interface PartitionHealth extends PartitionReport {
@@ -329,20 +326,19 @@ const move = command('move', 'make another node the leader of a partition, witho
 The old leader finishes its requests, and new ones wait for the new leader. The
 chosen node then leads the partition whenever it is running, until --auto.`,
   examples: ['big --partition 2 --to h3', 'big --partition 2 --auto'],
-  async run({ context, folders, output, pool }, { to, auto, ...given }) {
-    if ((to === undefined) === (auto === undefined)) refuse('EINVAL', 'give either --to NODE or --auto');
-    const target = await findTarget(folders, pool, given);
-    await withEtcd(target, async (kv) => {
-      const registry = await readRegistry(kv);
-      const partition = partitionOf(registry, target, given.partition);
-      if (to !== undefined) checkRunning(registry, to);
-      await preferNode(kv, partition, to);
-      await beginAction(context, target.name, 'cluster-move', { partition, node: to })('ok');
-      if (to !== undefined) await awaitLeader(output, kv, partition, to);
-      output.line(auto ? `The cluster chooses the leader of partition ${partition}.` : `Node "${to}" leads partition ${partition}.`);
-      output.result({ name: target.name, partition, from: registry.leaders.get(partition)?.node ?? null, to: to ?? null });
-    });
-  },
+}).action(async ({ context, folders, output, pool }, { to, auto, ...given }) => {
+  if ((to === undefined) === (auto === undefined)) refuse('EINVAL', 'give either --to NODE or --auto');
+  const target = await findTarget(folders, pool, given);
+  await withEtcd(target, async (kv) => {
+    const registry = await readRegistry(kv);
+    const partition = partitionOf(registry, target, given.partition);
+    if (to !== undefined) checkRunning(registry, to);
+    await preferNode(kv, partition, to);
+    await beginAction(context, target.name, 'cluster-move', { partition, node: to })('ok');
+    if (to !== undefined) await awaitLeader(output, kv, partition, to);
+    output.line(auto ? `The cluster chooses the leader of partition ${partition}.` : `Node "${to}" leads partition ${partition}.`);
+    output.result({ name: target.name, partition, from: registry.leaders.get(partition)?.node ?? null, to: to ?? null });
+  });
 });
 
 /** @throws OperatingError EINVAL */
@@ -358,9 +354,7 @@ function partitionOf({ config }: Registry, { own }: Target, text: string | undef
 function checkRunning(registry: Registry, node: string): void {
   checkNode(registry, node);
   if (!registry.alive.has(node))
-    throw new OperatingError('ENOTCONN', `node "${node}" is not running`, {
-      hint: `Start it there with: ostraka serve ${registry.config.name}`,
-    });
+    refuse('ENOTCONN', `node "${node}" is not running`, `Start it there with: ostraka serve ${registry.config.name}`);
 }
 
 async function awaitLeader(output: Output, kv: KeyValueStore, partition: number, node: string): Promise<void> {
@@ -369,8 +363,7 @@ async function awaitLeader(output: Output, kv: KeyValueStore, partition: number,
     const leader = registry.leaders.get(partition);
     if (leader?.node === node && leader.pid !== null) return;
     checkRunning(registry, node);
-    if (registry.preferred.get(partition) !== node)
-      throw new OperatingError('ECANCELED', 'another command has moved the partition meanwhile');
+    if (registry.preferred.get(partition) !== node) refuse('ECANCELED', 'another command has moved the partition meanwhile');
     const isCurrent = registry.alive.get(node)?.upToDate.includes(partition) === true;
     const state =
       leader?.node === node ? 'the new leader is starting' : isCurrent ? 'the old leader is finishing' : 'the node is catching up';
@@ -393,15 +386,14 @@ A running node first hands its partitions over. No data is deleted. If the
 machine also runs a store or a member of etcd, replace those separately, with
 "ostraka disk replace" and etcdctl.`,
   examples: ['big', 'big --node h3'],
-  async run({ context, folders, output, pool }, given) {
-    const target = await findTarget(folders, pool, given);
-    const node =
-      given.node ?? target.own?.node.name ?? fail('EINVAL', 'this machine is not a node', 'Name the node to remove with --node.');
-    if (node === target.own?.node.name) await removeSelf(context, target, given.force === true);
-    else await removeOther(context, target, node);
-    output.line(`Node "${node}" has left cluster "${target.name}".`);
-    output.result({ name: target.name, node });
-  },
+}).action(async ({ context, folders, output, pool }, given) => {
+  const target = await findTarget(folders, pool, given);
+  const node =
+    given.node ?? target.own?.node.name ?? refuse('EINVAL', 'this machine is not a node', 'Name the node to remove with --node.');
+  if (node === target.own?.node.name) await removeSelf(context, target, given.force === true);
+  else await removeOther(context, target, node);
+  output.line(`Node "${node}" has left cluster "${target.name}".`);
+  output.result({ name: target.name, node });
 });
 
 async function removeOther(context: Context, target: Target, node: string): Promise<void> {
@@ -425,8 +417,7 @@ async function removeSelf(context: Context, target: Target, force: boolean): Pro
     });
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
-    if (!force)
-      throw new OperatingError(code, message, { hint: 'Try again, or add --force to make this machine forget the cluster anyway.' });
+    if (!force) refuse(code, message, 'Try again, or add --force to make this machine forget the cluster anyway.');
     output.warning(`etcd may still list this node: ${message}`);
     await stopNode(context, target.name);
   }
@@ -442,7 +433,7 @@ async function stopNode({ folders }: Context, name: string): Promise<void> {
   });
 }
 
-const HELP = {
+export const cluster = noun('cluster', 'run a pool on several machines, with etcd and S3 stores', {
   help: `
 Example:
   ostraka cluster init big --etcd h1,h2,h3 \\
@@ -451,6 +442,4 @@ Example:
     --disk 's3://big/c?endpoint=https://h3:9100' --zone h3
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400
   ostraka cluster status big`,
-};
-
-export const cluster = noun('cluster', 'run a pool on several machines, with etcd and S3 stores', HELP, [init, join, status, move, leave]);
+}).of([init, join, status, move, leave]);

@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import type { NewKeyReport, KeyReport } from '../../../admin/accounts/reports.js';
 import type { LoginReport } from '../../../admin/api/host.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, allSettled, isErrno } from '../../../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, allSettled, isErrno, refuse } from '../../../base/errors.js';
 import { shellWord } from '../../../base/printable.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
 import { exists } from '../../../config/folders.js';
@@ -21,7 +21,6 @@ import { withEtcd } from './etcd-options.js';
 const DEMO_CLUSTER = 'demo';
 const STORE = 'store';
 const STORE_BUCKET = 'shards';
-
 /** A host's port for a service is the demo's first port plus this offset plus the host's number. */
 const PORT_OFFSETS = { s3: 0, console: 10, peers: 20, store: 30, etcd: 40, etcdPeers: 50 } as const;
 const PORT_SPAN = 60;
@@ -87,7 +86,7 @@ class DemoHost {
       crashOnBug(thrown);
       const { stderr = '' } = thrown as { stderr?: string };
       const cause = stderr.trim().replace(/\s*\n\s*/g, '; ') || asOperatingError(thrown).message;
-      throw new OperatingError('ECANCELED', `"ostraka ${words.slice(0, 2).join(' ')}" failed on ${this.name}: ${cause}`);
+      refuse('ECANCELED', `"ostraka ${words.slice(0, 2).join(' ')}" failed on ${this.name}: ${cause}`);
     }
   }
 
@@ -177,30 +176,29 @@ export const clusterDemo = command('demo-cluster', 'run a cluster of three nodes
     '--port <PORT>': { about: `at the first run: the first of the ${PORT_SPAN} ports that it may use`, default: USUAL_PORT },
   },
   examples: ['/tmp/cluster'],
-  async run({ output }, { directory, port }) {
-    const root = directory === undefined ? join(userFolder('XDG_DATA_HOME', '.local/share'), 'ostraka', 'cluster') : resolve(directory);
-    const hosts = await prepare(root, parseListen(port).port);
-    const interrupted = new AbortController();
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => interrupted.abort());
-    try {
-      print(output, hosts, await start(output, hosts, interrupted.signal));
-      while (!interrupted.signal.aborted) await systemClock.sleep(POLL_MS);
-    } catch (error) {
-      if (!interrupted.signal.aborted) throw error;
-    } finally {
-      output.note('Stopping the cluster…');
-      for (const role of ['node', 'store'] as const) await Promise.all(hosts.map((host) => host.stop(role)));
-      await Promise.all(hosts.map((host) => host.stopEtcd()));
-    }
-    output.line(`The cluster has stopped. Its data is in ${root}.`);
-  },
+}).action(async ({ output }, { directory, port }) => {
+  const root = directory === undefined ? join(userFolder('XDG_DATA_HOME', '.local/share'), 'ostraka', 'cluster') : resolve(directory);
+  const hosts = await prepare(root, parseListen(port).port);
+  const interrupted = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => interrupted.abort());
+  try {
+    print(output, hosts, await start(output, hosts, interrupted.signal));
+    while (!interrupted.signal.aborted) await systemClock.sleep(POLL_MS);
+  } catch (error) {
+    if (!interrupted.signal.aborted) throw error;
+  } finally {
+    output.note('Stopping the cluster…');
+    for (const role of ['node', 'store'] as const) await Promise.all(hosts.map((host) => host.stop(role)));
+    await Promise.all(hosts.map((host) => host.stopEtcd()));
+  }
+  output.line(`The cluster has stopped. Its data is in ${root}.`);
 });
 
 /** The cluster records the addresses of its stores, so later runs keep the ports of the first. */
 async function prepare(root: string, wantedPort: number): Promise<Hosts> {
   const file = join(root, 'port');
   const port = Number((await readFile(file, 'utf8').catch(ignoreFailure)) ?? wantedPort);
-  if (!(port > 0 && port + PORT_SPAN <= PORT_MAX)) throw new OperatingError('EINVAL', `--port must be from 1 to ${PORT_MAX - PORT_SPAN}`);
+  if (!(port > 0 && port + PORT_SPAN <= PORT_MAX)) refuse('EINVAL', `--port must be from 1 to ${PORT_MAX - PORT_SPAN}`);
   const hosts = [new DemoHost(root, 1, port), new DemoHost(root, 2, port), new DemoHost(root, 3, port)] as const;
   for (const each of hosts.flatMap(({ ports }) => ports)) await checkFree(each, await exists(file));
   try {
@@ -233,7 +231,7 @@ async function onAll(hosts: Hosts, step: (host: DemoHost) => Promise<unknown>): 
 async function start(output: Output, hosts: Hosts, interrupted: AbortSignal): Promise<Started> {
   const [first] = hosts;
   const announce = (text: string): void => {
-    if (interrupted.aborted) throw new OperatingError('ECANCELED', 'the demo was interrupted');
+    if (interrupted.aborted) refuse('ECANCELED', 'the demo was interrupted');
     output.note(text);
   };
   const endpoints = hosts.map((host) => `http://${host.address('etcd')}`);

@@ -1,6 +1,6 @@
 /** The options with which a command is told how to reach etcd, and the connection that they or a definition describe. */
 import { resolve } from 'node:path';
-import { OperatingError, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../../cluster/api/etcd-settings.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
@@ -42,7 +42,7 @@ export function parseServerUrl(text: string, option: string, usual: { readonly s
   const complete = text.includes('://') ? text : `${usual.scheme}://${text}`;
   const url = URL.canParse(complete) ? new URL(complete) : undefined;
   const hint = `Give a host and a port, such as https://10.0.0.1:${usual.port}.`;
-  if (text.includes('@')) throw new OperatingError('EINVAL', `a URL for ${option} must not contain a user or a password`, { hint });
+  if (text.includes('@')) refuse('EINVAL', `a URL for ${option} must not contain a user or a password`, hint);
   if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/` || url.port === '0')
     invalid(option, text, hint);
   if (!/:\d+\/?$/.test(complete)) url.port = String(usual.port);
@@ -112,9 +112,7 @@ export async function findTarget(folders: Folders, name: string, given: EtcdArgu
   const own = (await findDefinition(folders, name))?.cluster;
   const etcd = etcdSettingsOf(given) ?? own?.etcd;
   if (etcd !== undefined) return { name: own?.name ?? name, etcd, own };
-  throw new OperatingError('ENOENT', `this machine is not a node of a cluster named "${name}"`, {
-    hint: 'Give --etcd, or run the command on a node.',
-  });
+  return refuse('ENOENT', `this machine is not a node of a cluster named "${name}"`, 'Give --etcd, or run the command on a node.');
 }
 
 export async function withEtcd<T>({ name, etcd }: Pick<Target, 'name' | 'etcd'>, use: (kv: KeyValueStore) => Promise<T>): Promise<T> {

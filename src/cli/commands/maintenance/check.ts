@@ -2,9 +2,11 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { AnswerOf, Client } from '../../../admin/operations.js';
 import { plural } from '../../../base/plural.js';
+import { describeItem, PART_NAMES, type MetadataPart, type MetadataReport } from '../../../durability/metadata/report.js';
 import { RELEASED_JOB_FIELDS } from '../../../monitoring/api/json.js';
 import type { ProblemCode } from '../../../monitoring/api/status-report.js';
 import type { CheckResult, FindingList } from '../../../pool/jobs/check-job.js';
+import type { AuditState } from '../../../quorum/api/audit.js';
 import { remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { printHealth } from '../../shared/health.js';
@@ -12,7 +14,6 @@ import { typedPaths, type Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
 import type { Work } from '../../shared/with-pool.js';
-import { printMetadata } from './metadata-report.js';
 
 /** Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself. */
 const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
@@ -64,29 +65,28 @@ Exit codes:
 Example:
   ostraka check photos
   ostraka unmount photos && ostraka check photos --repair`,
-  async run({ output, pool, open }, { repair, dryRun, data, quick }) {
-    const repairs = repair === true && !dryRun;
-    const work: Work<number> = async (client) => {
-      await requestJob(client, 'check', 'start', { depth: data ? 'frames' : quick ? 'none' : 'headers', repair: repairs, says: repairs });
-      const result = resultOf(await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined));
-      const [found, repaired] = [await all(client, 'found'), await all(client, 'repaired')];
-      const left = repairs ? await all(client, 'left') : found;
-      const unverified = result.metadata?.unverified ?? 0;
-      const { health, problems } = await requestStatus(client);
-      output.result({ ...result, findings: found, repairs: repaired, findings_left: left, health, problems }, RELEASED_JOB_FIELDS);
-      // Damaged metadata is printed with the other findings.
-      if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
-      if (result.total === 0 && unverified === 0 && health === 'good')
-        output.line(output.colours.green(`Pool "${pool}" has no faults. Checked ${scopeOf(result)}.`));
-      else {
-        print(output, pool, result, { found, repaired, left }, repairs ? 'none' : repair ? 'would' : 'could');
-        printHealth(output, { health, problems });
-      }
-      if (unverified > 0 || problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
-      return exitCodes[result.total === 0 ? 'ok' : result.left === 0 ? 'repaired' : 'found'].code;
-    };
-    process.exitCode = await open(work, { quiet: true, repairs });
-  },
+}).action(async ({ output, pool, open }, { repair, dryRun, data, quick }) => {
+  const repairs = repair === true && !dryRun;
+  const work: Work<number> = async (client) => {
+    await requestJob(client, 'check', 'start', { depth: data ? 'frames' : quick ? 'none' : 'headers', repair: repairs, says: repairs });
+    const result = resultOf(await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined));
+    const [found, repaired] = [await all(client, 'found'), await all(client, 'repaired')];
+    const left = repairs ? await all(client, 'left') : found;
+    const unverified = result.metadata?.unverified ?? 0;
+    const { health, problems } = await requestStatus(client);
+    output.result({ ...result, findings: found, repairs: repaired, findings_left: left, health, problems }, RELEASED_JOB_FIELDS);
+    // Damaged metadata is printed with the other findings.
+    if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
+    if (result.total === 0 && unverified === 0 && health === 'good')
+      output.line(output.colours.green(`Pool "${pool}" has no faults. Checked ${scopeOf(result)}.`));
+    else {
+      print(output, pool, result, { found, repaired, left }, repairs ? 'none' : repair ? 'would' : 'could');
+      printHealth(output, { health, problems });
+    }
+    if (unverified > 0 || problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
+    return exitCodes[result.total === 0 ? 'ok' : result.left === 0 ? 'repaired' : 'found'].code;
+  };
+  process.exitCode = await open(work, { quiet: true, repairs });
 });
 
 type Finding = AnswerOf<'findings'>['findings'][number];
@@ -151,4 +151,26 @@ function printFinding(output: Output, finding: Finding, repair: Mention): void {
 
 function where({ paths }: Finding): string {
   return paths.length === 0 ? '' : ` (${typedPaths(paths).join(', ')})`;
+}
+
+/** For example "Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records, 3 index backups." */
+function verifiedText({ verified }: MetadataReport): string {
+  const parts = (Object.keys(PART_NAMES) as MetadataPart[]).map((part) => plural(verified[part], PART_NAMES[part]));
+  return `Metadata verified: ${parts.join(', ')}.`;
+}
+
+/**
+ * Prints the totals and the problems that scrub or check found in the pool's metadata.
+ * @param states only problems in these states are listed
+ */
+export function printMetadata(output: Output, report: MetadataReport, states: readonly Exclude<AuditState, 'verified'>[]): void {
+  const { colours } = output;
+  output.line(verifiedText(report));
+  const shown = report.problems.filter(({ state }) => state !== 'verified' && states.includes(state));
+  for (const item of shown) {
+    const text = describeItem(item).replace(/^./, (first) => first.toUpperCase());
+    output.line(item.state === 'repaired' ? colours.yellow(text) : colours.red(text));
+  }
+  const more = states.reduce((sum, state) => sum + report[state], 0) - shown.length;
+  if (more > 0) output.line(`The daemon's log lists ${more} more.`);
 }

@@ -15,7 +15,7 @@ import type { ClassDescription } from '../../../monitoring/api/class-report.js';
 import { jobReport } from '../../../monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { POOL, fail } from '../../shared/parameters.js';
+import { POOL } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { printClassTable, classFields } from '../../shared/reports.js';
 import { lastRunText, refuseFailed, requestJob, watchJob, RATE, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
@@ -23,16 +23,14 @@ import { lastRunText, refuseFailed, requestJob, watchJob, RATE, waitsFor, contro
 /** How often to poll while the daemon applies a class to a tree. */
 const POLL_MS = 100;
 
-const HELP = {
+export const storageClass = noun('class', 'give directories their own code, compression and disks', {
   help: `
 A storage class is an erasure code, a compression setting and, optionally, a
 group of disks. Every pool has the class STANDARD. New files and directories
 inherit the class of their directory, and S3 clients choose one with the header
 x-amz-storage-class. Existing data is converted while the pool stays in use.`,
   examples: ['define photos ARCHIVE --code 6+3 --compression zstd:9', 'set /srv/photos/2019 ARCHIVE'],
-};
-
-export const storageClass = noun('class', 'give directories their own code, compression and disks', HELP, [
+}).of([
   remoteCommand('define', 'create a storage class, or change one', {
     takes: {
       ...POOL,
@@ -53,29 +51,27 @@ data.
 
 If the pool is not mounted, the command opens it and waits for the conversion.`,
     examples: ['photos ARCHIVE --code 6+3 --disks hdd', 'photos STANDARD --code 8+2 --watch'],
-    run: ({ output, pool, open }, { class: name, code, compression, disks, watch }) =>
-      open(async (client, { unmounted }) => {
-        const change = await client.request({ verb: 'class-define', name, code, compression, disks });
-        output.warnings(change.warnings);
-        output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
-        if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
-        const converting = change.converting && !change.created && (await followConversion(output, client, pool, watch ?? unmounted));
-        output.result({ ...change, converting });
-      }),
-  }),
+  }).action(({ output, pool, open }, { class: name, code, compression, disks, watch }) =>
+    open(async (client, { unmounted }) => {
+      const change = await client.request({ verb: 'class-define', name, code, compression, disks });
+      output.warnings(change.warnings);
+      output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
+      if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
+      const converting = change.converting && !change.created && (await followConversion(output, client, pool, watch ?? unmounted));
+      output.result({ ...change, converting });
+    }),
+  ),
   remoteCommand('list', 'show the storage classes of a pool, and how many lost disks each survives', {
     takes: POOL,
     help: 'Classes that share disks also share their free space.',
-    examples: ['photos'],
-    async run({ output, pool, read }) {
-      const report = await read(requestStatus);
-      const classes =
-        report.classes ?? fail('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
-      output.result(classes);
-      printClassTable(output, classes);
-      output.line();
-      output.fields(classFields(report));
-    },
+  }).action(async ({ output, pool, read }) => {
+    const report = await read(requestStatus);
+    const classes =
+      report.classes ?? refuse('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
+    output.result(classes);
+    printClassTable(output, classes);
+    output.line();
+    output.fields(classFields(report));
   }),
   remoteCommand('set', 'give a file or a directory tree a storage class', {
     takes: {
@@ -91,26 +87,26 @@ class. The data is then converted in the background.
 
 A file keeps its class when it is renamed or linked.`,
     examples: ['/srv/photos/2019 ARCHIVE', '/srv/photos/2019/cover.jpg STANDARD --watch', 'photos /2019 ARCHIVE'],
-    run: ({ context, output }, { pool: named, path, class: name, watch }) =>
-      withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
-        const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
-        output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
-        const converting = found.converting && (await followConversion(output, client, pool, watch ?? unmounted));
-        output.result({ path, class: found.class, converting });
-      }),
-  }),
+  }).action(({ context, output }, { pool: named, path, class: name, watch }) =>
+    withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
+      const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
+      output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
+      const converting = found.converting && (await followConversion(output, client, pool, watch ?? unmounted));
+      output.result({ path, class: found.class, converting });
+    }),
+  ),
   remoteCommand('show|get', 'show the storage class of a file or directory', {
     takes: { ...ON_POOL, '<PATH>': 'a file or directory on a mounted pool or in POOL' },
     help: '"ostraka where" shows how a file is stored now.',
     examples: ['/srv/photos/2019'],
-    run: ({ context, output }, { pool, path }) =>
-      withPath(context, pool, path, 'class-show', async ({ client, place, isDirectory }) => {
-        const found = await client.request({ verb: 'class-show', ...place });
-        const converting = (isDirectory ?? found.is_directory) ? undefined : found.converting;
-        output.line(`${path}: ${found.class.name} (${classText(found.class)})${converting ? '; it awaits conversion' : ''}`);
-        output.result({ path, class: found.class, converting });
-      }),
-  }),
+  }).action(({ context, output }, { pool, path }) =>
+    withPath(context, pool, path, 'class-show', async ({ client, place, isDirectory }) => {
+      const found = await client.request({ verb: 'class-show', ...place });
+      const converting = (isDirectory ?? found.is_directory) ? undefined : found.converting;
+      output.line(`${path}: ${found.class.name} (${classText(found.class)})${converting ? '; it awaits conversion' : ''}`);
+      output.result({ path, class: found.class, converting });
+    }),
+  ),
   remoteCommand('convert', 'rewrite the data that does not match its storage class', {
     takes: {
       ...POOL,
@@ -136,30 +132,28 @@ again after a day, or with the next change made with "ostraka class".
 
 If the pool is not mounted, the command opens it and waits for the end.`,
     examples: ['photos --watch', 'photos --rate 50M', 'photos --pause'],
-    async run({ output, pool, remote, open }, given) {
-      const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter((control) => given[control]);
-      if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
-      await open(async (client, opened) => {
-        // A daemon of an earlier version refuses this request, and says what to do.
-        if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
-        const wasActive = isActive((await requestJob(client, 'convert', 'status')).job);
-        if (!wasActive && (given.pause ?? given.resume))
-          fail('ENOENT', 'no conversion is running', `Start one with: ostraka class convert ${pool}`);
-        if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
-        const waits = (given.status && given.watch) ?? waitsFor(given, opened);
-        await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
-      });
-    },
+  }).action(async ({ output, pool, remote, open }, given) => {
+    const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter((control) => given[control]);
+    if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
+    await open(async (client, opened) => {
+      // A daemon of an earlier version refuses this request, and says what to do.
+      if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
+      const wasActive = isActive((await requestJob(client, 'convert', 'status')).job);
+      if (!wasActive && (given.pause ?? given.resume))
+        refuse('ENOENT', 'no conversion is running', `Start one with: ostraka class convert ${pool}`);
+      if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
+      const waits = (given.status && given.watch) ?? waitsFor(given, opened);
+      await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
+    });
   }),
   remoteCommand('remove|delete', 'remove a storage class that nothing uses', {
     takes: { ...POOL, '<CLASS>': 'the class' },
     help: 'The command reads all inodes and blobs to find out whether the class is in use.',
     examples: ['photos ARCHIVE'],
-    async run({ output, send }, { class: name }) {
-      await send({ verb: 'class-remove', name });
-      output.line(`The class ${name.toUpperCase()} is removed.`);
-      output.result({ name: name.toUpperCase(), removed: true });
-    },
+  }).action(async ({ output, send }, { class: name }) => {
+    await send({ verb: 'class-remove', name });
+    output.line(`The class ${name.toUpperCase()} is removed.`);
+    output.result({ name: name.toUpperCase(), removed: true });
   }),
 ]);
 
@@ -172,7 +166,7 @@ async function applied(output: Output, client: Client, place: Place, first: Path
   let found = first;
   for (; found.applying; found = await client.request({ verb: 'class-show', ...place })) {
     const { job } = await requestJob(client, 'convert', 'status');
-    if (job.state === 'failed') fail('EIO', `the class has not reached all files: ${job.message ?? ''}`, 'The daemon keeps trying.');
+    if (job.state === 'failed') refuse('EIO', `the class has not reached all files: ${job.message ?? ''}`, 'The daemon keeps trying.');
     if (found !== first) output.progress('class set', { details: [`${found.visited - first.visited} entries`] });
     await systemClock.sleep(POLL_MS);
   }

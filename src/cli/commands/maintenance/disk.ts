@@ -25,18 +25,15 @@ import { followConversion } from './class.js';
 import { removeRebuiltDisks } from './jobs.js';
 
 const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
-
 const DISK = { ...POOL, '<DISK>': DISK_ARGUMENT } as const;
 const PROGRESS_MS = 500;
 
-export const disk = noun(
-  'disk',
-  'list, add, replace and remove the disks of a pool, or take one offline',
-  { examples: ['list photos', 'replace photos /mnt/c /mnt/g --watch'] },
-  [
-    remoteCommand('list', 'show the disks of a pool', {
-      takes: POOL,
-      help: `
+export const disk = noun('disk', 'list, add, replace and remove the disks of a pool, or take one offline', {
+  examples: ['list photos', 'replace photos /mnt/c /mnt/g --watch'],
+}).of([
+  remoteCommand('list', 'show the disks of a pool', {
+    takes: POOL,
+    help: `
 States:
   online    in use
   suspect   in use, but slow or failing at times; reads avoid it
@@ -56,35 +53,32 @@ Space on the disk's file system:
 
 A second table has each disk's model, serial number and SMART state, if the
 system knows them. An offline disk is shown as it was last seen.`,
-      examples: ['photos'],
-      async run({ context, output, pool }) {
-        const report = await statusOf(context, pool);
-        output.result(report.disks);
-        print(output, report);
-      },
-    }),
-    remoteCommand('add', 'add a disk of any size to a pool', {
-      takes: {
-        ...POOL,
-        '<DIR>': 'an empty directory on the new disk, or the address of an S3 store',
-        '--zone <LABEL>': "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob",
-        '--group <GROUP>': "the disk's group, for storage classes",
-      },
-      help: `
+  }).action(async ({ context, output, pool }) => {
+    const report = await statusOf(context, pool);
+    output.result(report.disks);
+    print(output, report);
+  }),
+  remoteCommand('add', 'add a disk of any size to a pool', {
+    takes: {
+      ...POOL,
+      '<DIR>': 'an empty directory on the new disk, or the address of an S3 store',
+      '--zone <LABEL>': "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob",
+      '--group <GROUP>': "the disk's group, for storage classes",
+    },
+    help: `
 The disk receives new data at once. To move some of the existing data to it, run
 "ostraka rebalance".`,
-      examples: ['photos /mnt/g', "photos 's3://shards/photos?endpoint=https://s3.example.com'"],
-      async run({ context, output, pool, send }, { dir, zone = null, group }) {
-        const answer = warned(output, await send({ verb: 'disk-add', directory: serverPlace(context, dir), zone, group }));
-        const { disk: added } = answer;
-        output.result(answer);
-        output.line(`${added.path} is now disk ${added.number} of pool "${pool}"${added.voter ? ', and is a voter' : ''}.`);
-        output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${pool}`);
-      },
-    }),
-    remoteCommand('drain', 'move all shards off a disk, so that it can be removed', {
-      takes: { ...DISK, '--cancel': 'stop draining and use the disk again', '--watch': 'show progress until the disk is empty' },
-      help: `
+    examples: ['photos /mnt/g', "photos 's3://shards/photos?endpoint=https://s3.example.com'"],
+  }).action(async ({ context, output, pool, send }, { dir, zone = null, group }) => {
+    const answer = warned(output, await send({ verb: 'disk-add', directory: serverPlace(context, dir), zone, group }));
+    const { disk: added } = answer;
+    output.result(answer);
+    output.line(`${added.path} is now disk ${added.number} of pool "${pool}"${added.voter ? ', and is a voter' : ''}.`);
+    output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${pool}`);
+  }),
+  remoteCommand('drain', 'move all shards off a disk, so that it can be removed', {
+    takes: { ...DISK, '--cancel': 'stop draining and use the disk again', '--watch': 'show progress until the disk is empty' },
+    help: `
 The disk receives no new data. Each shard is copied to another disk before it is
 freed, so redundancy is never reduced. Shards that cannot be read are rebuilt
 from the other disks.
@@ -99,111 +93,109 @@ empty.
 Example:
   ostraka disk drain photos /mnt/b --watch
   ostraka disk remove photos /mnt/b`,
-      run: ({ output, pool, open }, { disk: which, cancel, watch }) =>
-        open(async (client, opened) => {
-          const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel }));
-          const { number, role } = answer.disk;
-          const name = diskText(answer.disk);
-          if (cancel) output.line(`${name} is in use again.`);
-          else if (role === 'witness')
-            output.line(`${name} is a witness: it holds no data. Remove it with: ostraka disk remove ${pool} ${number}`);
-          else if (waitsFor({ watch }, opened)) {
-            refuseFailed(await watchJob(output, client, 'drain'));
-            output.line(emptyText(pool, answer.disk));
-          } else output.line(`${name} is being drained. Watch it with: ostraka disk drain ${pool} ${number} --watch`);
-          output.result(answer);
-        }),
+  }).action(({ output, pool, open }, { disk: which, cancel, watch }) =>
+    open(async (client, opened) => {
+      const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel }));
+      const { number, role } = answer.disk;
+      const name = diskText(answer.disk);
+      if (cancel) output.line(`${name} is in use again.`);
+      else if (role === 'witness')
+        output.line(`${name} is a witness: it holds no data. Remove it with: ostraka disk remove ${pool} ${number}`);
+      else if (waitsFor({ watch }, opened)) {
+        refuseFailed(await watchJob(output, client, 'drain'));
+        output.line(emptyText(pool, answer.disk));
+      } else output.line(`${name} is being drained. Watch it with: ostraka disk drain ${pool} ${number} --watch`);
+      output.result(answer);
     }),
-    remoteCommand('replace', 'replace a dead or old disk with a new one', {
-      takes: {
-        ...POOL,
-        '<OLD>': DISK_ARGUMENT,
-        '<NEWDIR>': 'where the new disk is mounted, or the address of an S3 store; it must be empty',
-        '--group <GROUP>': "the new disk's group, for storage classes (default: that of the old disk)",
-        '--force': 'declare the old disk failed even if that loses files',
-        '--watch': 'show progress until all data is rebuilt or moved',
-      },
-      help: `
+  ),
+  remoteCommand('replace', 'replace a dead or old disk with a new one', {
+    takes: {
+      ...POOL,
+      '<OLD>': DISK_ARGUMENT,
+      '<NEWDIR>': 'where the new disk is mounted, or the address of an S3 store; it must be empty',
+      '--group <GROUP>': "the new disk's group, for storage classes (default: that of the old disk)",
+      '--force': 'declare the old disk failed even if that loses files',
+      '--watch': 'show progress until all data is rebuilt or moved',
+    },
+    help: `
 If the old disk is offline, it is declared failed and its shards are rebuilt
 from the other disks. If it can still be read, it is drained, and must stay
 connected until it is empty. If it was a voter, its vote passes to a disk that
 has none, which need not be the new one.`,
-      examples: ['photos /mnt/c /mnt/g --watch'],
-      run: ({ context, output, pool, remote, open }, { old, newdir, group, force = false, watch }) =>
-        open(async (client, opened) => {
-          // A token that may not read the status must fail before the change, and not after it.
-          if (remote) await requestStatus(client);
-          const directory = serverPlace(context, newdir);
-          const answer = warned(output, await client.request({ verb: 'disk-replace', disk: old, directory, force, group }));
-          const leaving = (await requestStatus(client)).disks.filter(({ role, state }) => role === 'data' && state === 'draining');
-          const waits = waitsFor({ watch }, opened);
-          if (waits) {
-            const healed = await watchJob(output, client, 'heal');
-            // Wait for the drain even if heal failed: until it ends, the old disk may hold the only copy of some data.
-            if (leaving.length > 0) refuseFailed(await watchJob(output, client, 'drain'));
-            refuseFailed(healed);
-          }
-          const removed = waits ? await removeRebuiltDisks(context, client) : [];
-          output.result(answer);
-          output.line(`${answer.disk.path} is now disk ${answer.disk.number} of pool "${pool}", and replaces ${old}.`);
-          for (const { number, path } of leaving) {
-            const wait = `Leave disk ${number} (${path}) connected until it is empty. Watch it with: ostraka disk drain ${pool} ${number} --watch`;
-            output.line(waits ? emptyText(pool, { number, path }) : wait);
-          }
-          output.lines(removed);
-          if (leaving.length > 0) return;
-          if (waits) output.line('The rebuild is complete, and all blobs are intact.');
-          else output.line(`The missing shards are being rebuilt. Watch the progress with: ostraka heal ${pool} --watch`);
-        }),
+    examples: ['photos /mnt/c /mnt/g --watch'],
+  }).action(({ context, output, pool, remote, open }, { old, newdir, group, force = false, watch }) =>
+    open(async (client, opened) => {
+      // A token that may not read the status must fail before the change, and not after it.
+      if (remote) await requestStatus(client);
+      const directory = serverPlace(context, newdir);
+      const answer = warned(output, await client.request({ verb: 'disk-replace', disk: old, directory, force, group }));
+      const leaving = (await requestStatus(client)).disks.filter(({ role, state }) => role === 'data' && state === 'draining');
+      const waits = waitsFor({ watch }, opened);
+      if (waits) {
+        const healed = await watchJob(output, client, 'heal');
+        // Wait for the drain even if heal failed: until it ends, the old disk may hold the only copy of some data.
+        if (leaving.length > 0) refuseFailed(await watchJob(output, client, 'drain'));
+        refuseFailed(healed);
+      }
+      const removed = waits ? await removeRebuiltDisks(context, client) : [];
+      output.result(answer);
+      output.line(`${answer.disk.path} is now disk ${answer.disk.number} of pool "${pool}", and replaces ${old}.`);
+      for (const { number, path } of leaving) {
+        const wait = `Leave disk ${number} (${path}) connected until it is empty. Watch it with: ostraka disk drain ${pool} ${number} --watch`;
+        output.line(waits ? emptyText(pool, { number, path }) : wait);
+      }
+      output.lines(removed);
+      if (leaving.length > 0) return;
+      if (waits) output.line('The rebuild is complete, and all blobs are intact.');
+      else output.line(`The missing shards are being rebuilt. Watch the progress with: ostraka heal ${pool} --watch`);
     }),
-    remoteCommand('remove', 'permanently remove a drained or dead disk from a pool', {
-      takes: { ...DISK, '--force': 'declare a dead disk failed, and rebuild its shards from the other disks' },
-      help: `
+  ),
+  remoteCommand('remove', 'permanently remove a drained or dead disk from a pool', {
+    takes: { ...DISK, '--force': 'declare a dead disk failed, and rebuild its shards from the other disks' },
+    help: `
 Nothing on the disk is deleted, but it no longer belongs to the pool. To use its
 directory again, empty it first.`,
-      examples: ['photos /mnt/b', 'photos 3 --force'],
-      async run({ output, pool, open }, { disk: which, force = false }) {
-        const answer = await open(async (client, { unmounted }) => {
-          const remove = async (): Promise<DiskAnswer> => warned(output, await client.request({ verb: 'disk-remove', disk: which, force }));
-          const first = await remove();
-          if (first.gone || !unmounted) return first;
-          // Without a mount, the job runs only while this command keeps the pool open.
-          refuseFailed(await watchJob(output, client, 'heal'));
-          // A second request removes the disk at once, unless the daemon has already removed it.
-          return (await remove().catch(unless('ENOENT'))) ?? { ...first, gone: true };
-        });
-        const later = `It leaves the pool when its shards are rebuilt. Watch the progress with: ostraka heal ${pool} --watch`;
-        output.result(answer);
-        if (answer.gone) output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
-        else output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
-      },
-    }),
-    remoteCommand('group', 'put disks into a group, for storage classes', {
-      takes: {
-        ...POOL,
-        '<GROUP>': 'the name of the group, such as hdd or ssd, or none',
-        '<DISK...>': DISK_ARGUMENT,
-        '--watch': 'show progress until existing data is converted',
-      },
-      help: `
+    examples: ['photos /mnt/b', 'photos 3 --force'],
+  }).action(async ({ output, pool, open }, { disk: which, force = false }) => {
+    const answer = await open(async (client, { unmounted }) => {
+      const remove = async (): Promise<DiskAnswer> => warned(output, await client.request({ verb: 'disk-remove', disk: which, force }));
+      const first = await remove();
+      if (first.gone || !unmounted) return first;
+      // Without a mount, the job runs only while this command keeps the pool open.
+      refuseFailed(await watchJob(output, client, 'heal'));
+      // A second request removes the disk at once, unless the daemon has already removed it.
+      return (await remove().catch(unless('ENOENT'))) ?? { ...first, gone: true };
+    });
+    const later = `It leaves the pool when its shards are rebuilt. Watch the progress with: ostraka heal ${pool} --watch`;
+    output.result(answer);
+    if (answer.gone) output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
+    else output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
+  }),
+  remoteCommand('group', 'put disks into a group, for storage classes', {
+    takes: {
+      ...POOL,
+      '<GROUP>': 'the name of the group, such as hdd or ssd, or none',
+      '<DISK...>': DISK_ARGUMENT,
+      '--watch': 'show progress until existing data is converted',
+    },
+    help: `
 A storage class can be confined to a group with "ostraka class define --disks".
 A class without a group uses all disks, whatever their groups. A disk is in at
 most one group, and cannot leave it if a class would have too few disks. Data
 that a disk holds for its former group is converted.`,
-      examples: ['photos hdd /mnt/a /mnt/b 5', 'photos none /mnt/b'],
-      async run({ output, pool, open }, { group, disk: disks, watch }) {
-        parseGroup(group);
-        await open(async (client, { unmounted }) => {
-          const change = await client.request({ verb: 'class-group', group, disks });
-          const which = change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
-          output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
-          output.result({ ...change, converting: change.converting && (await followConversion(output, client, pool, watch ?? unmounted)) });
-        });
-      },
-    }),
-    remoteCommand('offline', 'stop using a disk, for planned work on it', {
-      takes: DISK,
-      help: `
+    examples: ['photos hdd /mnt/a /mnt/b 5', 'photos none /mnt/b'],
+  }).action(async ({ output, pool, open }, { group, disk: disks, watch }) => {
+    parseGroup(group);
+    await open(async (client, { unmounted }) => {
+      const change = await client.request({ verb: 'class-group', group, disks });
+      const which = change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
+      output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
+      output.result({ ...change, converting: change.converting && (await followConversion(output, client, pool, watch ?? unmounted)) });
+    });
+  }),
+  remoteCommand('offline', 'stop using a disk, for planned work on it', {
+    takes: DISK,
+    help: `
 Ostraka closes all its files on the disk, so that the disk's file system can be
 unmounted. The disk stays offline on this machine until "ostraka disk online",
 also after a remount or a reboot. Its shards are not rebuilt elsewhere, and the
@@ -215,54 +207,45 @@ pool could no longer be written.
 Example:
   ostraka disk offline photos /mnt/c
   umount /mnt/c`,
-      async run({ output, pool, open }, given) {
-        const tick = (): void =>
-          output.progress('offline', { message: 'syncing, and checking that every blob can be read without the disk' });
-        const {
-          disk: found,
-          changed,
-          warnings,
-        } = await open((client) => ticking(PROGRESS_MS, client.request({ verb: 'offline', disk: given.disk }), tick));
-        output.result(warned(output, { disk: found, changed, warnings }));
-        output.line(`${diskText(found)} ${changed ? 'is' : 'was already'} offline.`);
-        output.line(`Bring it back with: ostraka disk online ${pool} ${found.number}`);
-      },
-    }),
-    remoteCommand('online', 'use a disk again that was taken offline', {
-      takes: { ...DISK, '--watch': 'show progress until heal has finished' },
-      help: `
+  }).action(async ({ output, pool, open }, given) => {
+    const tick = (): void => output.progress('offline', { message: 'syncing, and checking that every blob can be read without the disk' });
+    const answer = await open((client) => ticking(PROGRESS_MS, client.request({ verb: 'offline', disk: given.disk }), tick));
+    const { disk: found, changed, warnings } = answer;
+    output.result(warned(output, { disk: found, changed, warnings }));
+    output.line(`${diskText(found)} ${changed ? 'is' : 'was already'} offline.`);
+    output.line(`Bring it back with: ostraka disk online ${pool} ${found.number}`);
+  }),
+  remoteCommand('online', 'use a disk again that was taken offline', {
+    takes: { ...DISK, '--watch': 'show progress until heal has finished' },
+    help: `
 Heal then rebuilds the shards that the disk has missed. If the pool is not
 mounted, the command opens it and waits for that.
 
 Example:
   mount /mnt/c
   ostraka disk online photos /mnt/c --watch`,
-      async run({ context, output, pool, remote, open }, { disk: which, watch }) {
-        const ended = !remote && (await endOutageIfClosed(context, pool, which));
-        const { answer, heal } = await open(async (client, opened) => {
-          const answer = await client.request({ verb: 'online', disk: which });
-          if (!answer.disk.present || !answer.heals || !waitsFor({ watch }, opened)) return { answer, heal: undefined };
-          await requestJob(client, 'heal', 'start');
-          return { answer, heal: (await watchJob(output, client, 'heal')).job };
-        });
-        if (!answer.disk.present)
-          throw new OperatingError(
-            'ENODEV',
-            `disk ${answer.disk.number} cannot be used yet: ${answer.disk.reason ?? 'it cannot be found'}`,
-            { hint: 'Connect it and mount its file system. The pool then uses it automatically.' },
-          );
-        const changed = answer.changed || ended;
-        output.result({ disk: answer.disk, changed, healed: heal === undefined ? null : heal.state === 'done' });
-        output.line(`${diskText(answer.disk)} ${changed ? 'is' : 'was already'} online.`);
-        // Another disk that is still offline keeps heal from finishing, which is no failure of this command.
-        if (heal?.state === 'done') output.line('Heal has finished, and every blob has all its shards.');
-        else if (heal !== undefined) output.warning(`heal has not finished: ${heal.message ?? heal.state}`);
-        else if (!answer.heals) output.line('Heal will rebuild what the disk has missed once the pool is writable.');
-        else if (changed) output.line(`Heal rebuilds what it has missed. Watch it with: ostraka heal ${pool} --watch`);
-      },
-    }),
-  ],
-);
+  }).action(async ({ context, output, pool, remote, open }, { disk: which, watch }) => {
+    const ended = !remote && (await endOutageIfClosed(context, pool, which));
+    const { answer, heal } = await open(async (client, opened) => {
+      const answer = await client.request({ verb: 'online', disk: which });
+      if (!answer.disk.present || !answer.heals || !waitsFor({ watch }, opened)) return { answer, heal: undefined };
+      await requestJob(client, 'heal', 'start');
+      return { answer, heal: (await watchJob(output, client, 'heal')).job };
+    });
+    if (!answer.disk.present)
+      throw new OperatingError('ENODEV', `disk ${answer.disk.number} cannot be used yet: ${answer.disk.reason ?? 'it cannot be found'}`, {
+        hint: 'Connect it and mount its file system. The pool then uses it automatically.',
+      });
+    const changed = answer.changed || ended;
+    output.result({ disk: answer.disk, changed, healed: heal === undefined ? null : heal.state === 'done' });
+    output.line(`${diskText(answer.disk)} ${changed ? 'is' : 'was already'} online.`);
+    // Another disk that is still offline keeps heal from finishing, which is no failure of this command.
+    if (heal?.state === 'done') output.line('Heal has finished, and every blob has all its shards.');
+    else if (heal !== undefined) output.warning(`heal has not finished: ${heal.message ?? heal.state}`);
+    else if (!answer.heals) output.line('Heal will rebuild what the disk has missed once the pool is writable.');
+    else if (changed) output.line(`Heal rebuilds what it has missed. Watch it with: ostraka heal ${pool} --watch`);
+  }),
+]);
 
 type Named = Pick<DiskReport, 'number' | 'path'>;
 

@@ -3,7 +3,7 @@ import { open, rm, type FileHandle } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Client } from '../../../admin/operations.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../config/pool-definition.js';
@@ -18,73 +18,66 @@ const CHECKPOINT = 'checkpoint:';
 /** The signals that interrupt an export. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-export const index = noun(
-  'index',
-  'export, import or back up the index of a pool',
-  { examples: ['export photos /backup/photos.ostraka'] },
-  [
-    command('export', 'write a consistent copy of the index to a file or to standard output; the pool may be mounted', {
-      takes: { ...POOL, '[FILE]': { about: 'the output file; - means standard output', default: '-' } },
-      help: `
+export const index = noun('index', 'export, import or back up the index of a pool', {
+  examples: ['export photos /backup/photos.ostraka'],
+}).of([
+  command('export', 'write a consistent copy of the index to a file or to standard output; the pool may be mounted', {
+    takes: { ...POOL, '[FILE]': { about: 'the output file; - means standard output', default: '-' } },
+    help: `
 An export holds names, attributes and the small files that are still stored in
 the index. All other file data stays on the disks. An export is binary, and is
 not written to a terminal. --json needs FILE.`,
-      examples: ['photos /backup/photos.ostraka', 'photos | ssh other "cat > photos.ostraka"'],
-      async run({ context, output, pool, read }, { file }) {
-        if (file === '-') return exportToStandardOutput(context);
-        const path = resolve(file);
-        const { rows, bytes, position } = await read(async (client) => {
-          await requestJob(client, 'export', 'start', { path });
-          return resultOf(await watchJob(output, client, 'export'));
-        });
-        output.line(`Exported ${plural(rows, 'row')}, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
-        output.result({ pool, path, position, rows, bytes });
-      },
-    }),
-    command('import', 'replace the index of a pool with an export; the pool must not be mounted', {
-      takes: {
-        ...POOL,
-        '<FILE>': 'an export or an index backup; for a partition of a cluster also checkpoint:NAME',
-        '--yes': 'make the change; without this option, only show the plan',
-        '--ignore-locks': 'import even if the pool has locked files or held snapshots, which the export may lack',
-      },
-      help: `
+    examples: ['photos /backup/photos.ostraka', 'photos | ssh other "cat > photos.ostraka"'],
+  }).action(async ({ context, output, pool, read }, { file }) => {
+    if (file === '-') return exportToStandardOutput(context);
+    const path = resolve(file);
+    const { rows, bytes, position } = await read(async (client) => {
+      await requestJob(client, 'export', 'start', { path });
+      return resultOf(await watchJob(output, client, 'export'));
+    });
+    output.line(`Exported ${plural(rows, 'row')}, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
+    output.result({ pool, path, position, rows, bytes });
+  }),
+  command('import', 'replace the index of a pool with an export; the pool must not be mounted', {
+    takes: {
+      ...POOL,
+      '<FILE>': 'an export or an index backup; for a partition of a cluster also checkpoint:NAME',
+      '--yes': 'make the change; without this option, only show the plan',
+      '--ignore-locks': 'import even if the pool has locked files or held snapshots, which the export may lack',
+    },
+    help: `
 The command first backs up the current index. It then reads all disks to locate
 the data, and lists the files whose data no longer exists. For a partition of a
 cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
-      examples: ['photos /backup/photos.ostraka --yes'],
-      async run({ context, folders, pool }, { file, yes = false, ignoreLocks }) {
-        if (yes && !ignoreLocks) await refuseLockedPool(context, pool, 'index import');
-        const restore = (path: string): Promise<void> => recoverFrom(context, { kind: 'import', path }, yes);
-        const definition = await readDefinition(folders, pool);
-        if (definition.cluster === undefined || !file.startsWith(CHECKPOINT)) return restore(resolve(file));
-        const { withCheckpointFile } = await import('../../../node/partition/checkpoint-file.js');
-        return withCheckpointFile(folders, definition, file.slice(CHECKPOINT.length), restore);
-      },
-    }),
-    remoteCommand('snapshot', 'write an index backup to the disks now; by default this happens once a day', {
-      takes: POOL,
-      help: `
+    examples: ['photos /backup/photos.ostraka --yes'],
+  }).action(async ({ context, folders, pool }, { file, yes = false, ignoreLocks }) => {
+    if (yes && !ignoreLocks) await refuseLockedPool(context, pool, 'index import');
+    const restore = (path: string): Promise<void> => recoverFrom(context, { kind: 'import', path }, yes);
+    const definition = await readDefinition(folders, pool);
+    if (definition.cluster === undefined || !file.startsWith(CHECKPOINT)) return restore(resolve(file));
+    const { withCheckpointFile } = await import('../../../node/partition/checkpoint-file.js');
+    return withCheckpointFile(folders, definition, file.slice(CHECKPOINT.length), restore);
+  }),
+  remoteCommand('snapshot', 'write an index backup to the disks now; by default this happens once a day', {
+    takes: POOL,
+    help: `
 The settings index-backup-interval and index-backup-keep control automatic
 backups. An index backup does not preserve old versions of files.`,
-      examples: ['photos'],
-      async run({ output, pool, read }) {
-        const result = await read(async (client) => {
-          await requestJob(client, 'snapshot', 'start');
-          return resultOf(await watchJob(output, client, 'snapshot'));
-        });
-        const { name, rows, bytes, disks } = result;
-        output.line(`Wrote index backup ${name} (${plural(rows, 'row')}, ${formatBytes(bytes)}) to ${disks.join(', ')}.`);
-        output.result({ pool, ...result });
-      },
-    }),
-  ],
-);
+  }).action(async ({ output, pool, read }) => {
+    const result = await read(async (client) => {
+      await requestJob(client, 'snapshot', 'start');
+      return resultOf(await watchJob(output, client, 'snapshot'));
+    });
+    const { name, rows, bytes, disks } = result;
+    output.line(`Wrote index backup ${name} (${plural(rows, 'row')}, ${formatBytes(bytes)}) to ${disks.join(', ')}.`);
+    output.result({ pool, ...result });
+  }),
+]);
 
 /** The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process ends. */
 async function exportToStandardOutput({ folders, output, pool: name, read }: Session): Promise<void> {
   const hint = `Give a file name, as in: ostraka index export ${name} ${name}.ostraka`;
-  if (output.wantsJson) throw new OperatingError('EINVAL', 'standard output cannot take both the export and JSON', { hint });
+  if (output.wantsJson) refuse('EINVAL', 'standard output cannot take both the export and JSON', hint);
   output.refuseBinaryOnTerminal(hint);
   const path = join(folders.state, `export-${name}-${process.pid}.ostraka`);
   const exported = await read((client) => exportAndUnlink(output, client, path));
@@ -92,7 +85,7 @@ async function exportToStandardOutput({ folders, output, pool: name, read }: Ses
     await pipeline(exported.createReadStream(), process.stdout, { end: false });
   } catch (error) {
     const { code, message } = asOperatingError(error);
-    throw new OperatingError(code, `the export could not be written completely to standard output: ${message}`);
+    refuse(code, `the export could not be written completely to standard output: ${message}`);
   }
 }
 
@@ -107,7 +100,7 @@ async function exportAndUnlink(output: Output, client: Client, path: string): Pr
   try {
     await requestJob(client, 'export', 'start', { path });
     const answer = await watchJob(output, client, 'export');
-    if (interrupted) throw new OperatingError('ECANCELED', 'export was cancelled');
+    if (interrupted) refuse('ECANCELED', 'export was cancelled');
     resultOf(answer);
     return await open(path);
   } catch (error) {

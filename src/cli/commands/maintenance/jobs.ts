@@ -20,7 +20,7 @@ import { countText } from '../../shared/reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
 import { RATE, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
-import { printMetadata } from './metadata-report.js';
+import { printMetadata } from './check.js';
 
 /** The next daemon may have to copy the whole index first. */
 const NEXT_DAEMON_LIMIT_MS = 600_000;
@@ -68,29 +68,28 @@ Examples:
   ostraka scrub photos --rate 200M       read at most 200 MiB/s in total
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
-  async run({ context, output, pool, remote, open }, { ifLeader, ...given }) {
-    let waits = false;
-    const attempt = (controls: Controls): Promise<void> =>
-      open(async (client, opened) => {
-        const cluster = ifLeader && !waits ? (await requestStatus(client)).cluster : undefined;
-        if (cluster !== undefined && cluster.leader !== cluster.node) {
-          output.line(`Another node leads pool "${pool}", so nothing was done.`);
-          return output.result({ job: null, leader: cluster.leader });
-        }
-        waits ||= waitsFor(controls, opened);
-        await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch }, async (answer) => {
-          printScrub(output, answer, !(await hidesNames(context, pool)));
-          output.line();
-          return printHealth(output, await requestHealth(client));
-        });
+}).action(async ({ context, output, pool, remote, open }, { ifLeader, ...given }) => {
+  let waits = false;
+  const attempt = (controls: Controls): Promise<void> =>
+    open(async (client, opened) => {
+      const cluster = ifLeader && !waits ? (await requestStatus(client)).cluster : undefined;
+      if (cluster !== undefined && cluster.leader !== cluster.node) {
+        output.line(`Another node leads pool "${pool}", so nothing was done.`);
+        return output.result({ job: null, leader: cluster.leader });
+      }
+      waits ||= waitsFor(controls, opened);
+      await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch }, async (answer) => {
+        printScrub(output, answer, !(await hidesNames(context, pool)));
+        output.line();
+        return printHealth(output, await requestHealth(client));
       });
-    await attempt(given).catch(async (error: unknown) => {
-      // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
-      if (!waits || remote || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, pool))) throw error;
-      output.note('The daemon was replaced. The scrub continues.');
-      await attempt({ status: true });
     });
-  },
+  await attempt(given).catch(async (error: unknown) => {
+    // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
+    if (!waits || remote || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, pool))) throw error;
+    output.note('The daemon was replaced. The scrub continues.');
+    await attempt({ status: true });
+  });
 });
 
 /** Waits while the pool's mount waits for its next daemon. Resolves true if one answers. */
@@ -191,18 +190,18 @@ left are rebuilt at full speed.
 
 If the pool is not mounted, the command opens it and waits until heal ends.`,
   examples: ['photos --watch'],
-  run: ({ context, output, open }, given) =>
-    open((client, opened) => {
-      const waits = waitsFor(given, opened);
-      return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
-        if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
-        if (job.state === 'cancelled') output.line('The heal was cancelled.');
-        // While a heal runs, `result` is that of the previous one.
-        if (!isActive(job) && job.result !== null) output.line(countText(job.result));
-        return printHealth(output, await requestHealth(client));
-      });
-    }),
-});
+}).action(({ context, output, open }, given) =>
+  open((client, opened) => {
+    const waits = waitsFor(given, opened);
+    return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
+      if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
+      if (job.state === 'cancelled') output.line('The heal was cancelled.');
+      // While a heal runs, `result` is that of the previous one.
+      if (!isActive(job) && job.result !== null) output.line(countText(job.result));
+      return printHealth(output, await requestHealth(client));
+    });
+  }),
+);
 
 /**
  * Removes the failed disks that a heal has emptied, and returns a sentence about each. The daemon does that too, but only at its next
@@ -249,16 +248,16 @@ While the pool is in use, the rebalance runs 1 % of the time. Heal and drain
 have priority over it. It continues after an unmount or a crash. If the pool is
 not mounted, the command opens it and waits until the rebalance ends.`,
   examples: ['photos --watch', 'photos --rate 50M', 'photos --cancel'],
-  run: ({ output, open }, given) =>
-    open((client, opened) =>
-      controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
-        if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
-        if (isActive(job) || job.result === null) return;
-        const { even, movedBytes, movedShards, levels } = job.result;
-        const state = even ? 'The disks are balanced' : 'The disks are as balanced as the code and the zones allow';
-        output.line(`${state}; ${formatBytes(movedBytes)} in ${plural(movedShards, 'shard was', 'shards were')} moved.`);
-        const rows = levels.map(({ disk, before, after }) => [disk, formatLevel(before), formatLevel(after)]);
-        output.table(['DISK', 'BEFORE', 'NOW'], rows, [0, 1, 2]);
-      }),
-    ),
-});
+}).action(({ output, open }, given) =>
+  open((client, opened) =>
+    controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
+      if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
+      if (isActive(job) || job.result === null) return;
+      const { even, movedBytes, movedShards, levels } = job.result;
+      const state = even ? 'The disks are balanced' : 'The disks are as balanced as the code and the zones allow';
+      output.line(`${state}; ${formatBytes(movedBytes)} in ${plural(movedShards, 'shard was', 'shards were')} moved.`);
+      const rows = levels.map(({ disk, before, after }) => [disk, formatLevel(before), formatLevel(after)]);
+      output.table(['DISK', 'BEFORE', 'NOW'], rows, [0, 1, 2]);
+    }),
+  ),
+);

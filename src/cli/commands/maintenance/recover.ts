@@ -75,25 +75,24 @@ For a cluster:
   one. Then start the nodes again.
 
   ostraka recover big --etcd h4,h5,h6 --yes`,
-    async run({ context, folders, pool }, { fromSnapshot, discardUnknown, yes = false, ...given }) {
-      const definition = await findDefinition(folders, pool);
-      const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
-      if (hasOptions && definition !== undefined && definition.cluster === undefined)
-        refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
-      if (hasOptions && (discardUnknown || fromSnapshot !== undefined))
-        refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-snapshot');
-      if (discardUnknown) return discard(context, yes);
-      if (hasOptions || definition?.cluster !== undefined) {
-        if (fromSnapshot === undefined) return recoverWithoutEtcd(context, await findTarget(folders, pool, given), given.disk ?? [], yes);
-        throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-snapshot', {
-          hint: 'To return a partition to an index backup or export, use "ostraka index import".',
-        });
-      }
-      if (fromSnapshot === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
-      return recoverFrom(context, fromSnapshot === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromSnapshot) }, yes);
-    },
   },
-);
+).action(async ({ context, folders, pool }, { fromSnapshot, discardUnknown, yes = false, ...given }) => {
+  const definition = await findDefinition(folders, pool);
+  const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
+  if (hasOptions && definition !== undefined && definition.cluster === undefined)
+    refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
+  if (hasOptions && (discardUnknown || fromSnapshot !== undefined))
+    refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-snapshot');
+  if (discardUnknown) return discard(context, yes);
+  if (hasOptions || definition?.cluster !== undefined) {
+    if (fromSnapshot === undefined) return recoverWithoutEtcd(context, await findTarget(folders, pool, given), given.disk ?? [], yes);
+    throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-snapshot', {
+      hint: 'To return a partition to an index backup or export, use "ostraka index import".',
+    });
+  }
+  if (fromSnapshot === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
+  return recoverFrom(context, fromSnapshot === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromSnapshot) }, yes);
+});
 
 async function discard({ context, folders, output, pool }: Session, yes: boolean): Promise<void> {
   const definition = await takePool(context);
@@ -281,7 +280,7 @@ async function recoverWithoutEtcd(context: Context, target: Target, disk: readon
   const { folders, output } = context;
   const { name } = target;
   if (target.own === undefined && disk.length === 0)
-    throw new OperatingError('EINVAL', `this machine does not know the stores of cluster "${name}"`, { hint: 'Give them with --disk.' });
+    refuse('EINVAL', `this machine does not know the stores of cluster "${name}"`, 'Give them with --disk.');
   const { parseStoreDisks } = await import('../../../pool/members/store-disks.js');
   const { takeLocalLock } = await import('../../../node/partition/local-lock.js');
   const { planClusterRecovery, recoverCluster } = await import('../../../node/partition/recover-cluster.js');
@@ -298,7 +297,7 @@ async function recoverWithoutEtcd(context: Context, target: Target, disk: readon
         ...{ folders, name, kv, disks, log: () => undefined, progress: stepPrinter(output) },
         unlock: async (definition, lists) => {
           if (definition.encryption !== undefined) return (await unlockSlots(context, definition, lists)).keys;
-          if (context.keyFile !== undefined) throw new OperatingError('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
+          if (context.keyFile !== undefined) refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
           return undefined;
         },
       });

@@ -39,18 +39,16 @@ const TARGETS = {
   '--format <FORMAT>': { about: "the form of a webhook's request", choices: WEBHOOK_FORMATS },
 } as const;
 
-export const alert = noun(
-  'alert',
-  'send mail, call a webhook or run a command when a pool has trouble',
-  { examples: ['add photos --mail root', 'test photos'] },
-  [
-    command('add', 'add a receiver of alerts', {
-      takes: {
-        ...POOL,
-        ...TARGETS,
-        '--level <LEVEL>': { about: 'the lowest severity that is sent', choices: SEVERITIES, default: 'warning' },
-      },
-      help: `
+export const alert = noun('alert', 'send mail, call a webhook or run a command when a pool has trouble', {
+  examples: ['add photos --mail root', 'test photos'],
+}).of([
+  command('add', 'add a receiver of alerts', {
+    takes: {
+      ...POOL,
+      ...TARGETS,
+      '--level <LEVEL>': { about: 'the lowest severity that is sent', choices: SEVERITIES, default: 'warning' },
+    },
+    help: `
 Give one of --mail, --webhook, --webhook-file and --command. The receiver gets
 one message when a trouble begins and one when it is over. A failed delivery is
 retried for three days. With --level info it also gets jobs and health changes.
@@ -61,97 +59,87 @@ for hosts that begin with "ntfy.", and otherwise json.
 
 A command gets the event as JSON on its standard input, and in variables such as
 OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
-      examples: [
-        'photos --mail root',
-        'photos --webhook https://ntfy.sh/my-secret-topic',
-        'photos --command /usr/local/bin/page-me --level critical',
-      ],
-      async run({ context, folders, output, pool }, { level, ...given }) {
-        const definition = await readDefinition(folders, pool);
-        const wanted = await targetOf(given);
-        checkTarget(wanted);
-        if (wanted.type === 'command') await checkCommand(context, definition, wanted.target);
-        const format = wanted.type === 'webhook' ? (given.format ?? formatFor(wanted.target)) : undefined;
-        const add = (): Promise<Receiver> => addReceiver(folders, pool, { ...wanted, format, level, addedAt: nowSeconds() });
-        const receiver = await audited(context, pool, 'alert-add', { type: wanted.type, receiver: shownTarget(wanted), level }, add);
-        await askDaemon(context, pool, { verb: 'events', limit: 1 }).catch(warnIfOld(context)).catch(ignoreFailure);
-        output.line(`Added receiver ${receiver.id}: ${receiver.type} ${shownTarget(receiver)}${format ? `, format ${format}` : ''}`);
-        output.line(`Try it: ostraka alert test ${pool} ${receiver.id}`);
-        output.result(reportOf(receiver));
-      },
-    }),
-    command('list', 'show the receivers, and whether alerts reach them', {
-      takes: POOL,
-      examples: ['photos'],
-      async run({ folders, output, pool }) {
-        const state = await readEventState(folders, await readDefinition(folders, pool));
-        const all = (await readReceivers(folders, pool)).map((receiver) => {
-          const { failures, error, deliveredAt, dropped } = deliveryOf(state, receiver);
-          return { ...reportOf(receiver), pending: pendingFor(state, receiver).length, failures, error, deliveredAt, dropped };
-        });
-        const rows = all.map(({ id, type, format, receiver, level, pending, failures, error, deliveredAt, dropped }) => {
-          const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
-          const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
-          return [
-            id,
-            format === null ? type : `${type} (${format})`,
-            receiver,
-            level,
-            pending,
-            dropped > 0 ? `${text}; ${dropped} dropped` : text,
-          ];
-        });
-        output.result(all);
-        if (rows.length === 0) output.paragraph('The pool has no alert receivers. Add one with "ostraka alert add".');
-        else output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
-      },
-    }),
-    command('remove', 'remove a receiver', {
-      takes: { ...POOL, '<ID>': { about: 'the number that "alert list" shows', parse: parseId } },
-      examples: ['photos 2'],
-      async run({ context, folders, output, pool }, { id }) {
-        await readDefinition(folders, pool);
-        const receiver = await audited(context, pool, 'alert-remove', { id }, () => removeReceiver(folders, pool, id));
-        output.line(`Removed receiver ${id}: ${receiver.type} ${shownTarget(receiver)}`);
-        output.result(reportOf(receiver));
-      },
-    }),
-    remoteCommand('test', 'send a test message now', {
-      takes: { ...POOL, '[ID]': { about: 'only to this receiver', parse: parseId } },
-      help: 'If the pool is running, its daemon sends the message, as it would an alert.',
-      examples: ['photos'],
-      async run({ context, folders, output, pool }, { id }) {
-        let results = await askDaemon(context, pool, { verb: 'alert-test', id }).catch(warnIfOld(context));
-        if (results === undefined) {
-          const [definition, { signal }] = [await readDefinition(folders, pool), new AbortController()];
-          results = await audited(context, pool, 'alert-test', { id }, () => sendTest(folders, definition, id, 'unknown', signal));
-        }
-        const { red, green } = output.colours;
-        for (const { id: number, receiver, error } of results)
-          output.line(`Receiver ${number} (${receiver}): ${error === null ? green('delivered') : red(`failed: ${error}`)}`);
-        output.result(results);
-        const failed = results.filter(({ error }) => error !== null).length;
-        if (failed > 0) refuse('EIO', `the test message did not reach ${plural(failed, 'receiver')}`);
-      },
-    }),
-    // This is the ExecStopPost= command of a pool's service. It records a failure and exits at once, because systemd starts the next
-    // daemon only afterwards. A second process delivers the alert, and the unit's KillMode=process lets it live on.
-    command('service-ended', "report the failure of a pool's service; its systemd unit runs this", {
-      takes: { ...POOL, '--deliver': 'deliver the pending alerts, unless a daemon does' },
-      help: `
+    examples: [
+      'photos --mail root',
+      'photos --webhook https://ntfy.sh/my-secret-topic',
+      'photos --command /usr/local/bin/page-me --level critical',
+    ],
+  }).action(async ({ context, folders, output, pool }, { level, ...given }) => {
+    const definition = await readDefinition(folders, pool);
+    const wanted = await targetOf(given);
+    checkTarget(wanted);
+    if (wanted.type === 'command') await checkCommand(context, definition, wanted.target);
+    const format = wanted.type === 'webhook' ? (given.format ?? formatFor(wanted.target)) : undefined;
+    const add = (): Promise<Receiver> => addReceiver(folders, pool, { ...wanted, format, level, addedAt: nowSeconds() });
+    const receiver = await audited(context, pool, 'alert-add', { type: wanted.type, receiver: shownTarget(wanted), level }, add);
+    await askDaemon(context, pool, { verb: 'events', limit: 1 }).catch(warnIfOld(context)).catch(ignoreFailure);
+    output.line(`Added receiver ${receiver.id}: ${receiver.type} ${shownTarget(receiver)}${format ? `, format ${format}` : ''}`);
+    output.line(`Try it: ostraka alert test ${pool} ${receiver.id}`);
+    output.result(reportOf(receiver));
+  }),
+  command('list', 'show the receivers, and whether alerts reach them', { takes: POOL }).action(async ({ folders, output, pool }) => {
+    const state = await readEventState(folders, await readDefinition(folders, pool));
+    const all = (await readReceivers(folders, pool)).map((receiver) => {
+      const { failures, error, deliveredAt, dropped } = deliveryOf(state, receiver);
+      return { ...reportOf(receiver), pending: pendingFor(state, receiver).length, failures, error, deliveredAt, dropped };
+    });
+    const rows = all.map(({ id, type, format, receiver, level, pending, failures, error, deliveredAt, dropped }) => {
+      const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
+      const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
+      return [
+        id,
+        format === null ? type : `${type} (${format})`,
+        receiver,
+        level,
+        pending,
+        dropped > 0 ? `${text}; ${dropped} dropped` : text,
+      ];
+    });
+    output.result(all);
+    if (rows.length === 0) output.paragraph('The pool has no alert receivers. Add one with "ostraka alert add".');
+    else output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
+  }),
+  command('remove', 'remove a receiver', {
+    takes: { ...POOL, '<ID>': { about: 'the number that "alert list" shows', parse: parseId } },
+    examples: ['photos 2'],
+  }).action(async ({ context, folders, output, pool }, { id }) => {
+    await readDefinition(folders, pool);
+    const receiver = await audited(context, pool, 'alert-remove', { id }, () => removeReceiver(folders, pool, id));
+    output.line(`Removed receiver ${id}: ${receiver.type} ${shownTarget(receiver)}`);
+    output.result(reportOf(receiver));
+  }),
+  remoteCommand('test', 'send a test message now', {
+    takes: { ...POOL, '[ID]': { about: 'only to this receiver', parse: parseId } },
+    help: 'If the pool is running, its daemon sends the message, as it would an alert.',
+  }).action(async ({ context, folders, output, pool }, { id }) => {
+    let results = await askDaemon(context, pool, { verb: 'alert-test', id }).catch(warnIfOld(context));
+    if (results === undefined) {
+      const [definition, { signal }] = [await readDefinition(folders, pool), new AbortController()];
+      results = await audited(context, pool, 'alert-test', { id }, () => sendTest(folders, definition, id, 'unknown', signal));
+    }
+    const { red, green } = output.colours;
+    for (const { id: number, receiver, error } of results)
+      output.line(`Receiver ${number} (${receiver}): ${error === null ? green('delivered') : red(`failed: ${error}`)}`);
+    output.result(results);
+    const failed = results.filter(({ error }) => error !== null).length;
+    if (failed > 0) refuse('EIO', `the test message did not reach ${plural(failed, 'receiver')}`);
+  }),
+  // This is the ExecStopPost= command of a pool's service. It records a failure and exits at once, because systemd starts the next
+  // daemon only afterwards. A second process delivers the alert, and the unit's KillMode=process lets it live on.
+  command('service-ended', "report the failure of a pool's service; its systemd unit runs this", {
+    takes: { ...POOL, '--deliver': 'deliver the pending alerts, unless a daemon does' },
+    help: `
 Example:
   SERVICE_RESULT=watchdog ostraka alert service-ended photos`,
-      async run({ folders, output, pool }, { deliver }) {
-        const log: Log = (_level, message) => output.warning(message);
-        const failed = !deliver && (process.env.SERVICE_RESULT ?? 'success') !== 'success';
-        const recorded = failed && (await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log));
-        if (recorded && (await readReceivers(folders, pool)).length > 0) await startDelivery();
-        if (deliver) await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
-        output.result({ recorded });
-      },
-    }),
-  ],
-);
+  }).action(async ({ folders, output, pool }, { deliver }) => {
+    const log: Log = (_level, message) => output.warning(message);
+    const failed = !deliver && (process.env.SERVICE_RESULT ?? 'success') !== 'success';
+    const recorded = failed && (await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log));
+    if (recorded && (await readReceivers(folders, pool)).length > 0) await startDelivery();
+    if (deliver) await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
+    output.result({ recorded });
+  }),
+]);
 
 async function startDelivery(): Promise<void> {
   const child = spawn(process.execPath, [...process.argv.slice(1), '--deliver'], { detached: true, stdio: 'ignore' });
@@ -164,7 +152,7 @@ async function startDelivery(): Promise<void> {
 /** The text is not quoted, because it may be a URL. */
 function parseId(text: string): number {
   if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
-  throw new OperatingError('EINVAL', 'a receiver is named by its number', { hint: '"ostraka alert list" shows the numbers.' });
+  return refuse('EINVAL', 'a receiver is named by its number', '"ostraka alert list" shows the numbers.');
 }
 
 function reportOf(receiver: Receiver): Pick<Receiver, 'id' | 'type' | 'level'> & { receiver: string; format: string | null } {
@@ -199,8 +187,8 @@ async function targetOf({
   format,
 }: Given<typeof TARGETS>): Promise<Pick<Receiver, 'type' | 'target'>> {
   if ([mail, webhook, webhookFile, command].filter((given) => given !== undefined).length !== 1)
-    throw new OperatingError('EINVAL', 'give exactly one of --mail, --webhook, --webhook-file and --command');
-  if (format !== undefined && (mail ?? command) !== undefined) throw new OperatingError('EINVAL', '--format applies only to a webhook');
+    refuse('EINVAL', 'give exactly one of --mail, --webhook, --webhook-file and --command');
+  if (format !== undefined && (mail ?? command) !== undefined) refuse('EINVAL', '--format applies only to a webhook');
   if (mail !== undefined) return { type: 'mail', target: mail };
   if (command !== undefined) return { type: 'command', target: resolve(command) };
   return { type: 'webhook', target: webhook ?? (await readUrl(webhookFile ?? '')) };

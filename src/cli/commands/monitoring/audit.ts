@@ -3,7 +3,7 @@ import { BlockList, isIP } from 'node:net';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { cipherFor } from '../../../base/crypto/message-cipher.js';
-import { OperatingError } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { printable, shellWord } from '../../../base/printable.js';
 import { formatMoment, parsePast } from '../../../base/values/moment.js';
@@ -16,7 +16,7 @@ import { unlockPool } from '../../keys/unlock-pool.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
-import { POOL, parseLast, fail } from '../../shared/parameters.js';
+import { POOL, parseLast } from '../../shared/parameters.js';
 import { nowMs } from '../../shared/values.js';
 
 /** Another machine sends the newest line first, so the command holds all matches before it prints them. */
@@ -51,14 +51,13 @@ and time, or a duration before now. The setting audit-size limits the log.`,
     'photos --bucket backups --prefix 2031/ --operation DeleteObject',
     'photos --admin --since 2031-05-17 --json',
   ],
-  async run({ context, output, pool, remote }, { since, until, ...given }) {
-    const now = nowMs();
-    const [sinceMs, untilMs] = [since, until].map((text) => (text === undefined ? undefined : parsePast(text, now)));
-    if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs)
-      fail('EINVAL', '--since must be earlier than --until', 'A date without a time means the start of that day.');
-    const options = { ...given, sinceMs, untilMs };
-    await (remote ? searchRemotely(output, remote(pool), options) : searchFiles(context, pool, options));
-  },
+}).action(async ({ context, output, pool, remote }, { since, until, ...given }) => {
+  const now = nowMs();
+  const [sinceMs, untilMs] = [since, until].map((text) => (text === undefined ? undefined : parsePast(text, now)));
+  if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs)
+    refuse('EINVAL', '--since must be earlier than --until', 'A date without a time means the start of that day.');
+  const options = { ...given, sinceMs, untilMs };
+  await (remote ? searchRemotely(output, remote(pool), options) : searchFiles(context, pool, options));
 });
 
 function addressMatcher(text: string): (address: string) => boolean {
@@ -66,9 +65,7 @@ function addressMatcher(text: string): (address: string) => boolean {
   const [, network = '', bits] = /^([^/%]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const bitsMax = isIP(network) === 4 ? 32 : 128;
   if (isIP(network) === 0 || Number(bits ?? 0) > bitsMax)
-    throw new OperatingError('EINVAL', `"${text}" is not an IP address or network`, {
-      hint: 'Write 192.0.2.7, 192.0.2.0/24 or 2001:db8::/32.',
-    });
+    refuse('EINVAL', `"${text}" is not an IP address or network`, 'Write 192.0.2.7, 192.0.2.0/24 or 2001:db8::/32.');
   const list = new BlockList();
   list.addSubnet(network, Number(bits ?? bitsMax), familyOf(network));
   return (address) => isIP(address) !== 0 && list.check(address, familyOf(address));
@@ -108,7 +105,7 @@ async function searchRemotely(output: Output, client: Client, options: SearchOpt
   for (let from: AuditPage['next'] | undefined; from !== null && found.length < last;) {
     const page: AuditPage = await client.request({ verb: 'audit-search', filter, from });
     found.push(...page.items.filter((line) => Date.parse(line.time) < untilMs && matches(options, line)));
-    if (found.length > REMOTE_LINES_MAX) fail('E2BIG', `more than ${REMOTE_LINES_MAX} lines match`, 'Narrow the search, or give --last.');
+    if (found.length > REMOTE_LINES_MAX) refuse('E2BIG', `more than ${REMOTE_LINES_MAX} lines match`, 'Narrow the search, or give --last.');
     [from, hasGaps] = [page.next, hasGaps || page.has_gaps];
     if (from !== null) output.progress('searching', { details: [plural(found.length, 'line')] });
   }

@@ -29,18 +29,17 @@ The history has the last ${EVENTS_MAX} events: disks that went offline or came b
 damage and its repair, jobs, low space, an overdue scrub and changes of health.
 The pool need not be running. "ostraka alert" delivers events as they happen.`,
   examples: ['photos', 'photos --last 10 --follow'],
-  async run({ folders, output, pool, remote }, { last = EVENTS_MAX, follow }) {
-    const next = remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool);
-    const all = await next();
-    const shown = all.slice(Math.max(0, all.length - last));
-    if (!follow && output.wantsJson) return output.json(shown);
-    if (!follow && all.length === 0) return output.line('No events have been recorded.');
-    for (const event of shown) print(output, event);
-    for (; follow && !output.readerGone; await systemClock.sleep(FOLLOW_POLL_MS)) {
-      for (const event of await next()) print(output, event);
-      await output.drained();
-    }
-  },
+}).action(async ({ folders, output, pool, remote }, { last = EVENTS_MAX, follow }) => {
+  const next = remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool);
+  const all = await next();
+  const shown = all.slice(Math.max(0, all.length - last));
+  if (!follow && output.wantsJson) return output.json(shown);
+  if (!follow && all.length === 0) return output.line('No events have been recorded.');
+  for (const event of shown) print(output, event);
+  for (; follow && !output.readerGone; await systemClock.sleep(FOLLOW_POLL_MS)) {
+    for (const event of await next()) print(output, event);
+    await output.drained();
+  }
 });
 
 /** Returns the events that earlier calls have not returned. */

@@ -1,7 +1,7 @@
 /** `ostraka iostat`: reports the I/O of open pools and their disks, from the counters of their daemons. */
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { formatDuration, formatMicroseconds, parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -52,8 +52,7 @@ and background jobs, but not SQLite's I/O on the replicas of the index.
 
 With --json and an interval, each report is one line.`,
   examples: ['', 'photos 5', 'photos 1s 10 --json'],
-  run: async ({ context }, { pool, interval, count }) => report(context, await scheduleOf(context, present(pool, interval, count))),
-});
+}).action(async ({ context }, { pool, interval, count }) => report(context, await scheduleOf(context, present(pool, interval, count))));
 
 /** The first word is the interval if it begins like a number and no pool has that name. */
 async function scheduleOf({ folders, remote }: Context, words: readonly string[]): Promise<Schedule> {
@@ -67,12 +66,9 @@ async function scheduleOf({ folders, remote }: Context, words: readonly string[]
   if (remote && surplus !== undefined) refuse('EINVAL', 'give at most a pool, an interval and a count');
   if (!remote && (surplus !== undefined || (intervalMs === undefined && !isPool))) await readDefinition(folders, interval);
   if (intervalMs === undefined || intervalMs < INTERVAL_MS_MIN || intervalMs > INTERVAL_MS_MAX)
-    throw new OperatingError('EINVAL', `"${interval}" is not a valid interval`, {
-      hint: 'Give a time from 100ms to 1d, such as 5 or 1min.',
-    });
+    refuse('EINVAL', `"${interval}" is not a valid interval`, 'Give a time from 100ms to 1d, such as 5 or 1min.');
   const count = times === undefined ? Infinity : parseCount(times);
-  if (count === undefined || count < 1)
-    throw new OperatingError('EINVAL', `"${times ?? ''}" is not a valid count`, { hint: 'Give a whole number, 1 or more.' });
+  if (count === undefined || count < 1) refuse('EINVAL', `"${times ?? ''}" is not a valid count`, 'Give a whole number, 1 or more.');
   return { pool, intervalMs, count };
 }
 
@@ -124,7 +120,7 @@ async function sample(context: Context, name: string, required: boolean): Promis
   const definition = await readDefinition(context.folders, name);
   await refuseWaitingMount(definition);
   await refuseOpenPool(definition);
-  throw new OperatingError('ENOTCONN', `pool "${name}" is not mounted, so it has no I/O to report`);
+  return refuse('ENOTCONN', `pool "${name}" is not mounted, so it has no I/O to report`);
 }
 
 function perSecond({ operations_per_second: rate }: Pick<Rate, 'operations_per_second'>): string {

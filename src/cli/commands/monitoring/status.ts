@@ -37,46 +37,35 @@ The disks are probed before the answer is given. Health is one of:
 With --check the exit code is 0 only if the health of every pool shown is good.
 It is 7 for any other health, and if no pool is known.`,
   examples: ['photos', "photos --check >/dev/null || echo 'the pool needs attention'", 'photos --json | jq .problems'],
-  async run({ context, folders, output, remote }, { pool, verbose, check = false }) {
-    // With --check, a cluster or another machine that gives no answer counts as unhealthy.
-    const mayBeDown =
-      check && pool !== undefined && !remote ? (await readDefinition(folders, pool)).cluster !== undefined : check && remote !== undefined;
-    const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
-    const reports = await fetched.catch(failsCheck(mayBeDown));
-    if (check && !(reports.length > 0 && reports.every(({ health }) => health === 'good'))) process.exitCode ??= exitCodes.found.code;
-    output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
-    if (output.wantsJson) return;
-    if (reports.length === 0) output.paragraph(`No pools are defined. ${NO_POOLS}`);
-    for (const [index, report] of reports.entries()) {
-      if (index > 0) output.line();
-      print(output, report);
-      if (verbose) printFrontEnd(output, report.front_end);
-    }
-  },
+}).action(async ({ context, folders, output, remote }, { pool, verbose, check = false }) => {
+  // With --check, a cluster or another machine that gives no answer counts as unhealthy.
+  const mayBeDown =
+    check && pool !== undefined && !remote ? (await readDefinition(folders, pool)).cluster !== undefined : check && remote !== undefined;
+  const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
+  const reports = await fetched.catch(failsCheck(mayBeDown));
+  if (check && !(reports.length > 0 && reports.every(({ health }) => health === 'good'))) process.exitCode ??= exitCodes.found.code;
+  output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
+  if (output.wantsJson) return;
+  if (reports.length === 0) output.paragraph(`No pools are defined. ${NO_POOLS}`);
+  for (const [index, report] of reports.entries()) {
+    if (index > 0) output.line();
+    print(output, report);
+    if (verbose) printFrontEnd(output, report.front_end);
+  }
 });
 
-export const list = remoteCommand('list', 'show the pools known on this machine, mounted or not', {
-  takes: {},
-  examples: [''],
-  async run({ context, folders, output }) {
+export const list = remoteCommand('list', 'show the pools known on this machine, mounted or not', { takes: {}, examples: [''] }).action(
+  async ({ context, folders, output }) => {
     const pools = (await allPools(context, false)).map(({ pool, state, work, code, disks, mountpoint, s3, health }) => {
-      return {
-        pool,
-        state,
-        work,
-        code,
-        disks: disks.filter(({ role }) => role === 'data').length,
-        mountpoint,
-        endpoint: s3?.endpoint ?? null,
-        health,
-      };
+      const data = disks.filter(({ role }) => role === 'data');
+      return { pool, state, work, code, disks: data.length, mountpoint, endpoint: s3?.endpoint ?? null, health };
     });
     const rows = pools.map((each) => [each.pool, workText(each), each.code, each.disks, each.mountpoint, healthWord(output, each.health)]);
     output.result(pools);
     if (pools.length === 0) output.paragraph(`No pools are defined in ${folders.config}. ${NO_POOLS}`);
     else output.table(['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT', 'HEALTH'], rows, [3]);
   },
-});
+);
 
 const NO_POOLS = 'Create one with "ostraka init", or add an existing one with "ostraka import".';
 

@@ -38,51 +38,50 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
     '--console-port <PORT>': { about: 'the same for the console', default: '9001' },
   },
   examples: ['/tmp/ostraka'],
-  async run({ context, folders, output }, given) {
-    const [port, consolePort] = [parseListen(given.port).port, parseListen(given.consolePort).port];
-    const disks = await preparePool(context);
-    await forgetPorts(folders, port, consolePort);
-    const mountpoint = given.mountpoint === undefined ? join(homedir(), 'ostraka') : resolve(given.mountpoint);
-    await mkdir(mountpoint, { recursive: true }).catch((error: NodeJS.ErrnoException) => {
-      // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in the way.
-      if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
-    });
-    const launched = await mountPool(context, DEMO, mountpoint, [], 'foreground with log file');
-    // The handlers for Ctrl-C are needed from now on.
-    const ended = waitInForeground(launched);
-    ended.catch(ignoreFailure);
-    const s3 = await prepare(context, 'S3', (client) => startS3(client, port));
-    const link = await prepare(context, 'the console', (client) => startConsole(client, consolePort));
-    const ostraka = `${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka`;
-    const { bold, cyan } = output.colours;
-    const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord);
-    const suggest = (...commands: string[]): void => output.lines(commands.map((text) => `    ${cyan(text)}`));
+}).action(async ({ context, folders, output }, given) => {
+  const [port, consolePort] = [parseListen(given.port).port, parseListen(given.consolePort).port];
+  const disks = await preparePool(context);
+  await forgetPorts(folders, port, consolePort);
+  const mountpoint = given.mountpoint === undefined ? join(homedir(), 'ostraka') : resolve(given.mountpoint);
+  await mkdir(mountpoint, { recursive: true }).catch((error: NodeJS.ErrnoException) => {
+    // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in the way.
+    if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
+  });
+  const launched = await mountPool(context, DEMO, mountpoint, [], 'foreground with log file');
+  // The handlers for Ctrl-C are needed from now on.
+  const ended = waitInForeground(launched);
+  ended.catch(ignoreFailure);
+  const s3 = await prepare(context, 'S3', (client) => startS3(client, port));
+  const link = await prepare(context, 'the console', (client) => startConsole(client, consolePort));
+  const ostraka = `${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka`;
+  const { bold, cyan } = output.colours;
+  const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord);
+  const suggest = (...commands: string[]): void => output.lines(commands.map((text) => `    ${cyan(text)}`));
+  output.line();
+  output.paragraph(bold(`Pool "${DEMO}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`));
+  output.paragraph('This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.');
+  output.line();
+  if (link !== undefined) {
+    output.line(`Open the console with this link. It works once; "${ostraka} console login ${DEMO}" prints another.`);
+    suggest(link);
     output.line();
-    output.paragraph(bold(`Pool "${DEMO}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`));
-    output.paragraph('This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.');
-    output.line();
-    if (link !== undefined) {
-      output.line(`Open the console with this link. It works once; "${ostraka} console login ${DEMO}" prints another.`);
-      suggest(link);
-      output.line();
-    }
-    output.line('Try this in another terminal:');
-    suggest(`cp -a /usr/include ${drive}/`, `${ostraka} status ${DEMO}`);
-    output.line(`  Then take a disk away (any two may fail), and read everything back:`);
-    suggest(`mv ${disk} ${away}`, `diff -r /usr/include ${drive}/include && echo identical`, `mv ${away} ${disk}`);
-    if (typeof s3?.server?.endpoint === 'string') {
-      const { server, key, bucket } = s3;
-      output.line(`  Or store a file through S3, and find it in the mount:`);
-      suggest(`export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${server.region}`);
-      suggest(`aws s3 cp /etc/os-release s3://${bucket.bucket}/ --endpoint-url ${server.endpoint}`);
-      suggest(`cat ${shellWord(join(mountpoint, bucket.path ?? '', 'os-release'))}`);
-    }
-    output.line();
-    output.line(`The daemon logs to ${launched.logPath ?? ''}`);
-    output.line('Ctrl-C unmounts the pool. Your files will still be there at the next start.');
-    await ended;
-    output.line(`Unmounted. The data is in ${parent(disks)}.`);
-  },
+  }
+  output.line('Try this in another terminal:');
+  suggest(`cp -a /usr/include ${drive}/`, `${ostraka} status ${DEMO}`);
+  output.line(`  Then take a disk away (any two may fail), and read everything back:`);
+  suggest(`mv ${disk} ${away}`, `diff -r /usr/include ${drive}/include && echo identical`, `mv ${away} ${disk}`);
+  if (typeof s3?.server?.endpoint === 'string') {
+    const { server, key, bucket } = s3;
+    output.line(`  Or store a file through S3, and find it in the mount:`);
+    suggest(`export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${server.region}`);
+    suggest(`aws s3 cp /etc/os-release s3://${bucket.bucket}/ --endpoint-url ${server.endpoint}`);
+    suggest(`cat ${shellWord(join(mountpoint, bucket.path ?? '', 'os-release'))}`);
+  }
+  output.line();
+  output.line(`The daemon logs to ${launched.logPath ?? ''}`);
+  output.line('Ctrl-C unmounts the pool. Your files will still be there at the next start.');
+  await ended;
+  output.line(`Unmounted. The data is in ${parent(disks)}.`);
 });
 
 /** Forgets the ports of the last demo, which may be taken by now. Settings that the user chose are kept. */

@@ -80,13 +80,12 @@ Example:
   ostraka install-helper
   mount -t ostraka photos /srv/photos
   umount /srv/photos`,
-    async run({ output }, { dir, remove }) {
-      const folder = resolve(dir);
-      if ((await ownerOf(join(folder, 'mount.ostraka'))) === 'package')
-        output.note(`The helpers in ${folder} belong to the Debian package, and stay as they are.`);
-      const [removed, written] = remove ? [await removeHelpers(folder), []] : [[], await installHelpers(folder)];
-      output.lines([...removed.map((path) => `removed ${path}`), ...written.map((path) => `wrote ${path}`)]);
-      output.result({ written, removed });
-    },
   },
-);
+).action(async ({ output }, { dir, remove }) => {
+  const folder = resolve(dir);
+  if ((await ownerOf(join(folder, 'mount.ostraka'))) === 'package')
+    output.note(`The helpers in ${folder} belong to the Debian package, and stay as they are.`);
+  const [removed, written] = remove ? [await removeHelpers(folder), []] : [[], await installHelpers(folder)];
+  output.lines([...removed.map((path) => `removed ${path}`), ...written.map((path) => `wrote ${path}`)]);
+  output.result({ written, removed });
+});

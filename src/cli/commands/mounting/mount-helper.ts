@@ -31,10 +31,8 @@ import { unmountPool } from './unmount.js';
 
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;
-
 /** Options that only concern mount(8), such as which users may mount. It passes the options that they imply. */
 const MOUNT_ONLY_OPTION = /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|[xX]-.*)$/;
-
 /** The options that the kernel can change on an existing mount. */
 const REMOUNTABLE = /^(ro|rw|(no)?(exec|atime|suid|dev))$/;
 
@@ -93,27 +91,26 @@ export const mountHelper = command('mount-helper', 'the helper that mount(8) run
   help: `
 Example:
   mount -t ostraka photos /srv/photos`,
-  run: ({ context, output }, { pool: source, dir, o, f, s }) =>
-    asMountProgram(context, async () => {
-      const passed = splitMountOptions(o).filter((name) => !MOUNT_ONLY_OPTION.test(name));
-      const pool = await poolOf(context, source);
-      const names = [...passed, ...(await withheldOptions(pool, dir, passed))];
-      if (!f && !names.includes('remount')) {
-        await mountPool(context, pool, dir, [(s ? names.filter(isKnownMountOption) : names).join(',')], 'background');
-        return;
-      }
-      if (!f) await remount(context, pool, dir, names);
-      output.result({ pool, mountpoint: resolve(dir) });
-    }),
-});
+}).action(({ context, output }, { pool: source, dir, o, f, s }) =>
+  asMountProgram(context, async () => {
+    const passed = splitMountOptions(o).filter((name) => !MOUNT_ONLY_OPTION.test(name));
+    const pool = await poolOf(context, source);
+    const names = [...passed, ...(await withheldOptions(pool, dir, passed))];
+    if (!f && !names.includes('remount')) {
+      await mountPool(context, pool, dir, [(s ? names.filter(isKnownMountOption) : names).join(',')], 'background');
+      return;
+    }
+    if (!f) await remount(context, pool, dir, names);
+    output.result({ pool, mountpoint: resolve(dir) });
+  }),
+);
 
 export const unmountHelper = command('unmount-helper', 'the helper that umount(8) runs for the type fuse.ostraka', {
   takes: { '<DIR>': '', '-l': 'detach now, even if files are open', '-f': 'the same as -l', ...IGNORED, '-r': 'ignored' },
   help: `
 Example:
   umount /srv/photos`,
-  run: ({ context }, { dir, l, f }) => asMountProgram(context, () => helpUnmount(context, dir, l ?? f ?? false)),
-});
+}).action(({ context }, { dir, l, f }) => asMountProgram(context, () => helpUnmount(context, dir, l ?? f ?? false)));
 
 /**
  * Returns those of `suid` and `dev` that the calling mount(8) was given, and that no later option turned off again.

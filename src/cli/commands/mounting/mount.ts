@@ -17,7 +17,7 @@ import { takeoverOf } from '../../../process/takeover.js';
 import { unlockPool, unlockService } from '../../keys/unlock-pool.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { POOL, append, fail } from '../../shared/parameters.js';
+import { POOL, append } from '../../shared/parameters.js';
 import { pathResolver } from '../../shared/physical-path.js';
 import { present } from '../../shared/values.js';
 import { warnOfStart } from '../../shared/with-pool.js';
@@ -31,15 +31,14 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
     '--binding <NAME>': `the FUSE binding: ${BINDINGS.join(', ')} (docs/start/mounting.md lists the limits of the latter)`,
   },
   examples: ['photos /srv/photos', 'photos /srv/photos -o ro,allow_other'],
-  async run({ context, output, pool }, { mountpoint, foreground, options, binding }) {
-    const lists = present(...options, binding !== undefined && `binding=${binding}`);
-    // This process becomes the daemon, so that the service manager watches it directly. That returns only on failure.
-    if (isService(foreground)) throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, unlockService));
-    const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
-    if (foreground) return waitInForeground(launched);
-    output.line(`Pool "${pool}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`);
-    if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
-  },
+}).action(async ({ context, output, pool }, { mountpoint, foreground, options, binding }) => {
+  const lists = present(...options, binding !== undefined && `binding=${binding}`);
+  // This process becomes the daemon, so that the service manager watches it directly. That returns only on failure.
+  if (isService(foreground)) throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, unlockService));
+  const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
+  if (foreground) return waitInForeground(launched);
+  output.line(`Pool "${pool}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`);
+  if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
 });
 
 export const serve = command('serve', 'run a pool without a mount, for S3; needs neither root nor FUSE', {
@@ -54,27 +53,24 @@ Example:
   ostraka s3 enable photos
   ostraka serve photos
   ostraka stop photos`,
-  async run({ context, folders, output, pool }, { foreground = false }) {
-    const definition = await readDefinition(folders, pool);
-    const { cluster } = definition;
-    if (cluster !== undefined && cluster.partition !== 0)
-      fail(
-        'EINVAL',
-        `pool "${pool}" is a partition, which the node of its cluster serves`,
-        `Start the node with: ostraka serve ${cluster.name}`,
-      );
-    await refuseMountedPool(folders, definition);
-    const keys = await (isService(foreground) ? unlockService : unlockPool)(context, definition);
-    const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
-    if (isService(foreground)) throw await becomeDaemon(daemon);
-    const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
-    const { readOnlyReason = null, endpoint = null } = launched;
-    const warnings = present(...launched.messages, endpoint === null && `S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);
-    warnOfStart(output, { ...launched, messages: warnings });
-    output.line(endpoint === null ? `Pool "${pool}" is running without a mount.` : `Pool "${pool}" serves S3 at ${endpoint}`);
-    output.result({ pool, endpoint, read_only: readOnlyReason !== null, read_only_reason: readOnlyReason, warnings });
-    if (foreground) await waitInForeground(launched);
-  },
+}).action(async ({ context, folders, output, pool }, { foreground = false }) => {
+  const definition = await readDefinition(folders, pool);
+  const { cluster } = definition;
+  if (cluster !== undefined && cluster.partition !== 0)
+    throw new OperatingError('EINVAL', `pool "${pool}" is a partition, which the node of its cluster serves`, {
+      hint: `Start the node with: ostraka serve ${cluster.name}`,
+    });
+  await refuseMountedPool(folders, definition);
+  const keys = await (isService(foreground) ? unlockService : unlockPool)(context, definition);
+  const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
+  if (isService(foreground)) throw await becomeDaemon(daemon);
+  const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
+  const { readOnlyReason = null, endpoint = null } = launched;
+  const warnings = present(...launched.messages, endpoint === null && `S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);
+  warnOfStart(output, { ...launched, messages: warnings });
+  output.line(endpoint === null ? `Pool "${pool}" is running without a mount.` : `Pool "${pool}" serves S3 at ${endpoint}`);
+  output.result({ pool, endpoint, read_only: readOnlyReason !== null, read_only_reason: readOnlyReason, warnings });
+  if (foreground) await waitInForeground(launched);
 });
 
 const isService = (foreground = false): boolean => foreground && serviceManagerOf(process.env, process.pid) !== undefined;

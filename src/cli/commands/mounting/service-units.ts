@@ -11,6 +11,7 @@ import { assert } from '../../../base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../../base/limits.js';
 import { credentialName } from '../../keys/key-context.js';
 import { exitCodes } from '../../shared/exit-codes.js';
+import { present } from '../../shared/values.js';
 
 /** Where the units of an encrypted pool find its key. Without any field, they rely on the pool's definition. */
 export interface UnitKey {
@@ -98,8 +99,9 @@ function pathList(paths: readonly string[]): string {
   return words.map((path) => (/[\s']/.test(path) ? `"${path}"` : path)).join(' ');
 }
 
-function lines(...text: (string | readonly string[])[]): string {
-  return text.flat().join('\n') + '\n';
+/** Joins the lines of a unit, without those whose condition is false. */
+function lines(...text: (string | false | undefined | readonly string[])[]): string {
+  return present(...text.flat()).join('\n') + '\n';
 }
 
 function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
@@ -187,12 +189,8 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
-    options.partitions === undefined
-      ? []
-      : ['# A node hands its partitions over while a local member of etcd still runs.', 'After=etcd.service'],
-    options.stores === true
-      ? []
-      : '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
+    options.partitions && ['# A node hands its partitions over while a local member of etcd still runs.', 'After=etcd.service'],
+    !options.stores && '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
     '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
     'StartLimitIntervalSec=10min',
     'StartLimitBurst=5',

@@ -2,7 +2,7 @@
 import { readFile, rm, stat } from 'node:fs/promises';
 import { resolve, dirname, isAbsolute, join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
-import { crashOnBug, OperatingError, orElse, ignoreFailure } from '../../../base/errors.js';
+import { crashOnBug, OperatingError, orElse, ignoreFailure, refuse } from '../../../base/errors.js';
 import { printable, shellWord } from '../../../base/printable.js';
 import { checkCalendar } from '../../../base/values/calendar.js';
 import { partitionName } from '../../../cluster/api/partition-name.js';
@@ -17,7 +17,7 @@ import { unlockPool } from '../../keys/unlock-pool.js';
 import { beginAction } from '../../shared/audited.js';
 import { noun, command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { POOL, append, fail } from '../../shared/parameters.js';
+import { POOL, append } from '../../shared/parameters.js';
 import { pathResolver, type PhysicalPath } from '../../shared/physical-path.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { unitsOf, unitNames, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
@@ -28,24 +28,22 @@ const FILE_VARIABLES = ['AWS_SHARED_CREDENTIALS_FILE', 'AWS_CONFIG_FILE', 'NODE_
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
 const OTHER_VARIABLES = ['AWS_PROFILE', 'AWS_EC2_METADATA_DISABLED'];
 
-export const systemd = noun(
-  'systemd',
-  'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly',
-  { examples: ['install photos /srv/photos --enable'] },
-  [
-    command('install', "write the units for a pool and its scrub; run it again after the pool's disks change", {
-      takes: {
-        ...POOL,
-        '[MOUNTPOINT]': 'an empty directory; required unless --serve is given',
-        '--serve': 'run the pool without a mount, as "ostraka serve" does',
-        '-o, --options <OPT,...>': { about: 'mount options, as for "ostraka mount"', collect: append, default: [] },
-        '--print': 'print the units instead of writing them',
-        '--enable': 'start the service now and at every boot',
-        '--unit-dir <DIR>': 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
-        '--scrub <CALENDAR>': { about: 'when to scrub, as a calendar event of systemd.time(7)', default: 'monthly' },
-        '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
-      },
-      help: `
+export const systemd = noun('systemd', 'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly', {
+  examples: ['install photos /srv/photos --enable'],
+}).of([
+  command('install', "write the units for a pool and its scrub; run it again after the pool's disks change", {
+    takes: {
+      ...POOL,
+      '[MOUNTPOINT]': 'an empty directory; required unless --serve is given',
+      '--serve': 'run the pool without a mount, as "ostraka serve" does',
+      '-o, --options <OPT,...>': { about: 'mount options, as for "ostraka mount"', collect: append, default: [] },
+      '--print': 'print the units instead of writing them',
+      '--enable': 'start the service now and at every boot',
+      '--unit-dir <DIR>': 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
+      '--scrub <CALENDAR>': { about: 'when to scrub, as a calendar event of systemd.time(7)', default: 'monthly' },
+      '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
+    },
+    help: `
 Run as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and
 lines in /etc/fstab work.
 
@@ -53,74 +51,65 @@ Example:
   ostraka systemd install photos /srv/photos --enable
   systemctl status ostraka@photos
   journalctl -u ostraka@photos`,
-      async run({ context, output, pool }, { mountpoint, serve, print, enable = false, unitDir, ...given }) {
-        if (!serve && mountpoint === undefined)
-          fail('EINVAL', 'no mount point is given', 'Give MOUNTPOINT, or --serve to run the pool without a mount.');
-        if (serve && (mountpoint !== undefined || given.options.length > 0))
-          fail('EINVAL', '--serve takes no mount point and no mount options', 'A mounted pool serves S3 too.');
-        warnOfOptions(context, given.options, false);
-        const options = await unitOptions(context, pool, mountpoint, given);
-        const folder = unitFolder(unitDir);
-        const units = unitsOf(options).map(({ name, text }) => ({ path: join(folder, name), text }));
-        const result = { pool, mountpoint: options.mountpoint ?? null, units };
-        if (print) {
-          output.fileText(units.map(({ path, text }) => `# ${printable(path)}\n${text.trimEnd()}`).join('\n\n'));
-          return output.result({ ...result, written: [], enabled: false });
-        }
-        if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
-        for (const { path, text } of units) {
-          await replaceFile(path, text, 0o644);
-          output.line(`wrote ${path}`);
-        }
-        await beginAction(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint })('ok');
-        const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
-        for (const path of helpers) output.line(`wrote ${path}`);
-        const entries = await fstab(await pathResolver());
-        for (const path of options.diskMounts)
-          if (entries.get(path)?.includes('nofail') === false)
-            output.warning(
-              `${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`,
-            );
-        const { service, timer } = unitNames(pool);
-        const start = ['enable', '--now', service, timer];
-        if (await isManaged()) await systemctl(['daemon-reload']);
-        else if (enable)
-          fail(
-            'ENOTCONN',
-            'systemd is not running, so nothing was enabled',
-            'The units were written. Enable them once systemd is running.',
-          );
-        if (enable) {
-          await systemctl(start);
-          output.line(`Pool "${pool}" is ${serve ? 'served' : `mounted at ${options.mountpoint}`}, now and at every boot.`);
-        } else output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
-        output.result({ ...result, written: [...units.map(({ path }) => path), ...helpers], enabled: enable });
-      },
-    }),
-    command('uninstall', "stop the service, unmount the pool and remove its units; the pool's data is kept", {
-      takes: { ...POOL, '--unit-dir <DIR>': 'the directory that holds the units' },
-      examples: ['photos'],
-      run: ({ context, pool }, { unitDir }) => uninstall(context, pool, unitDir),
-    }),
-    command('fstab', 'print the /etc/fstab line that mounts a pool at boot without a service', {
-      takes: {
-        ...POOL,
-        '<MOUNTPOINT>': 'an empty directory',
-        '-o, --options <OPT,...>': { about: 'mount options', collect: append, default: [] },
-      },
-      help: `
+  }).action(async ({ context, output, pool }, { mountpoint, serve, print, enable = false, unitDir, ...given }) => {
+    if (!serve && mountpoint === undefined)
+      refuse('EINVAL', 'no mount point is given', 'Give MOUNTPOINT, or --serve to run the pool without a mount.');
+    if (serve && (mountpoint !== undefined || given.options.length > 0))
+      refuse('EINVAL', '--serve takes no mount point and no mount options', 'A mounted pool serves S3 too.');
+    warnOfOptions(context, given.options, false);
+    const options = await unitOptions(context, pool, mountpoint, given);
+    const folder = unitFolder(unitDir);
+    const units = unitsOf(options).map(({ name, text }) => ({ path: join(folder, name), text }));
+    const result = { pool, mountpoint: options.mountpoint ?? null, units };
+    if (print) {
+      output.fileText(units.map(({ path, text }) => `# ${printable(path)}\n${text.trimEnd()}`).join('\n\n'));
+      return output.result({ ...result, written: [], enabled: false });
+    }
+    if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
+    for (const { path, text } of units) {
+      await replaceFile(path, text, 0o644);
+      output.line(`wrote ${path}`);
+    }
+    await beginAction(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint })('ok');
+    const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
+    for (const path of helpers) output.line(`wrote ${path}`);
+    const entries = await fstab(await pathResolver());
+    for (const path of options.diskMounts)
+      if (entries.get(path)?.includes('nofail') === false)
+        output.warning(
+          `${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`,
+        );
+    const { service, timer } = unitNames(pool);
+    const start = ['enable', '--now', service, timer];
+    if (await isManaged()) await systemctl(['daemon-reload']);
+    else if (enable)
+      refuse('ENOTCONN', 'systemd is not running, so nothing was enabled', 'The units were written. Enable them once systemd is running.');
+    if (enable) {
+      await systemctl(start);
+      output.line(`Pool "${pool}" is ${serve ? 'served' : `mounted at ${options.mountpoint}`}, now and at every boot.`);
+    } else output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
+    output.result({ ...result, written: [...units.map(({ path }) => path), ...helpers], enabled: enable });
+  }),
+  command('uninstall', "stop the service, unmount the pool and remove its units; the pool's data is kept", {
+    takes: { ...POOL, '--unit-dir <DIR>': 'the directory that holds the units' },
+  }).action(({ context, pool }, { unitDir }) => uninstall(context, pool, unitDir)),
+  command('fstab', 'print the /etc/fstab line that mounts a pool at boot without a service', {
+    takes: {
+      ...POOL,
+      '<MOUNTPOINT>': 'an empty directory',
+      '-o, --options <OPT,...>': { about: 'mount options', collect: append, default: [] },
+    },
+    help: `
 Example:
   ostraka install-helper
   ostraka systemd fstab photos /srv/photos >>/etc/fstab`,
-      async run({ context, output, pool }, { mountpoint, options }) {
-        warnOfOptions(context, options, true);
-        const line = fstabLine(await unitOptions(context, pool, mountpoint, { options, scrub: 'monthly' }));
-        output.fileText(line);
-        output.result({ pool, mountpoint: resolve(mountpoint), line });
-      },
-    }),
-  ],
-);
+  }).action(async ({ context, output, pool }, { mountpoint, options }) => {
+    warnOfOptions(context, options, true);
+    const line = fstabLine(await unitOptions(context, pool, mountpoint, { options, scrub: 'monthly' }));
+    output.fileText(line);
+    output.result({ pool, mountpoint: resolve(mountpoint), line });
+  }),
+]);
 
 /** Returns those of the environment variables that are set, with their values converted. */
 function variables(names: readonly string[], convert: (value: string) => string): Record<string, string> {
@@ -263,11 +252,11 @@ async function unitKeyOf(context: Context, definition: PoolDefinition, credentia
   const { name, encryption } = definition;
   if (encryption === undefined) {
     if (context.keyFile === undefined && credential === undefined) return undefined;
-    throw new OperatingError('EINVAL', `a key was given, but pool "${name}" is not encrypted`);
+    refuse('EINVAL', `a key was given, but pool "${name}" is not encrypted`);
   }
   if (credential !== undefined) {
     const path = resolve(credential);
-    if (context.keyFile !== undefined) throw new OperatingError('EINVAL', 'give either a key file or a credential, not both');
+    if (context.keyFile !== undefined) refuse('EINVAL', 'give either a key file or a credential, not both');
     // systemd neither unquotes nor unescapes this setting.
     if (/[\p{Cc}\\]|\s$/u.test(path)) throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
     if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });

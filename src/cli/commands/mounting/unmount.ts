@@ -4,7 +4,7 @@ import { reachNodeMount } from '../../../admin/client/node-mount-client.js';
 import { runs, waitForExit, cleanDeadMount, refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import { ControlClient, reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { OperatingError, orElse, ignoreFailure } from '../../../base/errors.js';
+import { OperatingError, orElse, ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -15,14 +15,13 @@ import { MOUNT_TYPE, cleanStaleMount } from '../../../frontend/fuse/stale-mount.
 import { daemonCommand } from '../../../process/launch.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { POOL, fail } from '../../shared/parameters.js';
+import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
 import { closing, withDaemon } from '../../shared/with-pool.js';
 
 /** The interval between progress notes. Most unmounts end before the first one. */
 const PROGRESS_INTERVAL_MS = 2000;
-
 const POLL_MS = 50;
 /** A restart that takes longer than this gets a progress note. */
 const NOTE_AFTER_MS = 5000;
@@ -36,12 +35,11 @@ export const unmount = command(
       '--lazy': 'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail',
     },
     examples: ['photos', '/srv/photos'],
-    async run({ context, folders, pool, typedVerb }, { lazy = false }) {
-      // On a node of a cluster, "stop" is for the node and "unmount" for the mount.
-      await (typedVerb === 'stop' ? stopDaemon : unmountPool)(context, await readDefinition(folders, pool), lazy);
-    },
   },
-);
+).action(async ({ context, folders, pool, typedVerb }, { lazy = false }) => {
+  // On a node of a cluster, "stop" is for the node and "unmount" for the mount.
+  await (typedVerb === 'stop' ? stopDaemon : unmountPool)(context, await readDefinition(folders, pool), lazy);
+});
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
 export function unmountPool(context: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
@@ -61,9 +59,7 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
     }
     await refuseWaitingMount(definition);
     await refuseOpenPool(definition);
-    throw new OperatingError('ENOTCONN', `pool "${definition.name}" is not mounted`, {
-      hint: '"ostraka list" shows which pools are mounted.',
-    });
+    refuse('ENOTCONN', `pool "${definition.name}" is not mounted`, '"ostraka list" shows which pools are mounted.');
   }
   // The daemon answers a stop only when it is complete, so a second connection polls the progress.
   const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
@@ -74,16 +70,13 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
   // The poll fails if the daemon has exited, or is too old to know this request.
   const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreFailure);
   // A daemon of format version 1 answers with the pid alone.
-  const {
-    served,
-    durable = true,
-    stalled_disks: stalled = [],
-  } = await closing(client, async () => {
+  const stopped = await closing(client, async () => {
     const answer = await closing(observer, () => ticking(PROGRESS_INTERVAL_MS, client.request({ verb: 'stop', lazy }), poll));
     await client.ended();
     await waitForExit(answer.pid);
     return answer;
   });
+  const { served, durable = true, stalled_disks: stalled = [] } = stopped;
   for (const disk of stalled)
     output.warning(
       `disk ${disk} did not answer, and the pool was closed without it. The next mount brings it up to date. ` +
@@ -121,9 +114,7 @@ async function unmountOnNode({ folders, output }: Context, pool: string, cluster
       output.result({ ...result, mountpoint, daemon_died: true, durable: false });
       return;
     }
-    throw new OperatingError('ENOTCONN', `pool "${pool}" is not mounted on this node`, {
-      hint: `"ostraka stop ${cluster}" stops the node.`,
-    });
+    refuse('ENOTCONN', `pool "${pool}" is not mounted on this node`, `"ostraka stop ${cluster}" stops the node.`);
   }
   await closing(client, async () => {
     const { mountpoint } = await client.request({ verb: 'status' });
@@ -142,43 +133,37 @@ export const restart = command(
 Programs that use the pool wait for a second or two. If the new daemon cannot
 take over the mount, it mounts the pool again, and programs must reopen their
 files. S3 clients lose their connections, and retry.`,
-    examples: ['photos'],
-    async run({ folders, output, pool }) {
-      const definition = await readDefinition(folders, pool);
-      const { socket, log } = await daemonPaths(folders, definition);
-      const mount = `mount ${pool} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`;
-      const startMs = systemClock.monotonicMs();
-      const mountsBefore = await mountIds(pool);
-      const { pid, served } = await withDaemon(folders, definition, async (client) => {
-        if (client === undefined) fail('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
-        const answer = await client.request({ verb: 'restart', command: daemonCommand() });
-        await client.ended();
-        return answer;
-      });
-      for (let noteAtMs = startMs + NOTE_AFTER_MS; !(await serves(socket)); await systemClock.sleep(POLL_MS)) {
-        if (!(await runs(pid)))
-          throw new OperatingError(
-            'EIO',
-            `the new daemon of pool "${pool}" exited, and the pool is no longer ${served ? 'served' : 'mounted'}`,
-            {
-              path: log,
-              hint: `See the log for the cause. All data is durable. Start the pool again: ostraka ${served ? `serve ${pool}` : mount}`,
-            },
-          );
-        if (systemClock.monotonicMs() <= noteAtMs) continue;
-        noteAtMs = Infinity;
-        output.note('The new daemon is starting…');
-      }
-      const seconds = Math.round(systemClock.monotonicMs() - startMs) / 1000;
-      // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
-      const remounted = mountsBefore.length > 0 && !(await mountIds(pool)).some((id) => mountsBefore.includes(id));
-      if (remounted)
-        output.warning(`the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`);
-      output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
-      output.result({ pool, seconds, remounted });
-    },
   },
-);
+).action(async ({ folders, output, pool }) => {
+  const definition = await readDefinition(folders, pool);
+  const { socket, log } = await daemonPaths(folders, definition);
+  const mount = `mount ${pool} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`;
+  const startMs = systemClock.monotonicMs();
+  const mountsBefore = await mountIds(pool);
+  const { pid, served } = await withDaemon(folders, definition, async (client) => {
+    if (client === undefined) refuse('ENOTCONN', `pool "${pool}" is not mounted`, `"ostraka ${mount}" starts the installed version.`);
+    const answer = await client.request({ verb: 'restart', command: daemonCommand() });
+    await client.ended();
+    return answer;
+  });
+  for (let noteAtMs = startMs + NOTE_AFTER_MS; !(await serves(socket)); await systemClock.sleep(POLL_MS)) {
+    if (!(await runs(pid))) {
+      const message = `the new daemon of pool "${pool}" exited, and the pool is no longer ${served ? 'served' : 'mounted'}`;
+      const hint = `See the log for the cause. All data is durable. Start the pool again: ostraka ${served ? `serve ${pool}` : mount}`;
+      throw new OperatingError('EIO', message, { path: log, hint });
+    }
+    if (systemClock.monotonicMs() <= noteAtMs) continue;
+    noteAtMs = Infinity;
+    output.note('The new daemon is starting…');
+  }
+  const seconds = Math.round(systemClock.monotonicMs() - startMs) / 1000;
+  // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
+  const remounted = mountsBefore.length > 0 && !(await mountIds(pool)).some((id) => mountsBefore.includes(id));
+  if (remounted)
+    output.warning(`the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`);
+  output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
+  output.result({ pool, seconds, remounted });
+});
 
 /** Returns whether the daemon at this socket has finished starting. */
 async function serves(socket: string): Promise<boolean> {

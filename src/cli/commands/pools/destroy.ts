@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { destroyLeftovers, destroyPool, type DestroyPlan, type DestroyResult } from '../../../admin/offline/destroy-pool.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { OperatingError, refuse } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { exists } from '../../../config/folders.js';
 import { resolvePlace } from '../../../disk/places.js';
@@ -43,35 +43,34 @@ run it again.
 A disk that is missing keeps its files. Clean it later with --disk, which also
 cleans a disk that was removed from a pool.`,
   examples: ['photos', 'photos --confirm photos', 'photos --disk /mnt/c'],
-  async run({ context, folders, output, pool: name }, { confirm, disk, ignoreLocks }) {
-    if (confirm !== undefined) refuseOtherName(name, confirm);
-    if (disk === undefined && !ignoreLocks) await refuseLockedPool(context, name, 'destroy');
-    let startMs = 0;
-    const record = beginAction(context, name, 'destroy', { disks: disk, ignoreLocks });
-    const options = {
-      folders,
-      name,
-      confirm: async (plan: DestroyPlan): Promise<void> => {
-        showPlan(output, plan, disk === undefined);
-        if (confirm === undefined) refuseOtherName(name, await askName(output, name));
-        await record('started');
-        startMs = systemClock.monotonicMs();
-      },
-      progress: (done: number, total: number): void => {
-        const seconds = (systemClock.monotonicMs() - startMs) / 1000;
-        // The first files give no usable estimate.
-        const secondsLeft = seconds < 1 ? null : (seconds / done) * (total - done);
-        output.progress('destroy', { fraction: done / total, secondsLeft, details: [`${done} of ${plural(total, 'file')}`] });
-      },
-    };
-    const result = await (disk === undefined ? destroyPool(options) : destroyLeftovers(options, disk.map(resolvePlace)));
-    // Without --disk, the log is gone with the pool.
-    await record('ok');
-    const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };
-    output.result({ ...result, ...boot });
-    output.line(disk === undefined ? `Pool "${name}" was destroyed.` : `Cleaned ${plural(result.disks.length, 'disk')} of pool "${name}".`);
-    showRemains(output, result, boot);
-  },
+}).action(async ({ context, folders, output, pool: name }, { confirm, disk, ignoreLocks }) => {
+  if (confirm !== undefined) refuseOtherName(name, confirm);
+  if (disk === undefined && !ignoreLocks) await refuseLockedPool(context, name, 'destroy');
+  let startMs = 0;
+  const record = beginAction(context, name, 'destroy', { disks: disk, ignoreLocks });
+  const options = {
+    folders,
+    name,
+    confirm: async (plan: DestroyPlan): Promise<void> => {
+      showPlan(output, plan, disk === undefined);
+      if (confirm === undefined) refuseOtherName(name, await askName(output, name));
+      await record('started');
+      startMs = systemClock.monotonicMs();
+    },
+    progress: (done: number, total: number): void => {
+      const seconds = (systemClock.monotonicMs() - startMs) / 1000;
+      // The first files give no usable estimate.
+      const secondsLeft = seconds < 1 ? null : (seconds / done) * (total - done);
+      output.progress('destroy', { fraction: done / total, secondsLeft, details: [`${done} of ${plural(total, 'file')}`] });
+    },
+  };
+  const result = await (disk === undefined ? destroyPool(options) : destroyLeftovers(options, disk.map(resolvePlace)));
+  // Without --disk, the log is gone with the pool.
+  await record('ok');
+  const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };
+  output.result({ ...result, ...boot });
+  output.line(disk === undefined ? `Pool "${name}" was destroyed.` : `Cleaned ${plural(result.disks.length, 'disk')} of pool "${name}".`);
+  showRemains(output, result, boot);
 });
 
 /** The plan goes to standard error with the question, so that it is seen even if the output is redirected. */
@@ -88,16 +87,13 @@ function showPlan(output: Output, { pool, resumed, disks, skipped }: DestroyPlan
 }
 
 function refuseOtherName(name: string, given: string): void {
-  if (given !== name)
-    throw new OperatingError('EINVAL', `"${given}" is not the pool's name, so nothing was removed`, { hint: `Its name is "${name}".` });
+  if (given !== name) refuse('EINVAL', `"${given}" is not the pool's name, so nothing was removed`, `Its name is "${name}".`);
 }
 
 /** @throws OperatingError EINVAL without a terminal; ECANCELED at the end of the input */
 async function askName(output: Output, name: string): Promise<string> {
   if (!output.interactive)
-    throw new OperatingError('EINVAL', "there is no terminal to ask for the pool's name, so nothing was removed", {
-      hint: `To confirm, add: --confirm ${name}`,
-    });
+    refuse('EINVAL', "there is no terminal to ask for the pool's name, so nothing was removed", `To confirm, add: --confirm ${name}`);
   return (await output.ask("Type the pool's name to confirm: ")) ?? refuse('ECANCELED', 'no name was typed, so nothing was removed');
 }
 

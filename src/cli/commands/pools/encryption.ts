@@ -19,7 +19,7 @@ import {
 import { createSlot, newestAuthentic, openSlot, proveChange, type NewSlot } from '../../../base/crypto/key-slots.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { Secret } from '../../../base/crypto/secret.js';
-import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment } from '../../../base/values/moment.js';
 import { exists, type Folders } from '../../../config/folders.js';
@@ -39,56 +39,43 @@ import {
 import { beginAction } from '../../shared/audited.js';
 import { noun, command, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { POOL, fail } from '../../shared/parameters.js';
+import { POOL } from '../../shared/parameters.js';
 import type { Work } from '../../shared/with-pool.js';
 
 const CIPHER = 'aes-256-gcm';
-
 /** One slot stays free, because a new recovery key is added before the old one is removed. */
 const KEYS_MAX = KEY_SLOTS_MAX - 1;
-
 /** The options whose value is the next word. */
 const TAKE_VALUE = new Set(['--key-file', '--new-key-file', '--slot']);
-
 const NEW_KEY = { '--new-key-file <FILE>': 'the file with the new key; without it, the command asks for a passphrase' } as const;
 
-const HELP = {
+export const encryption = noun('encryption', 'show and change the keys of an encrypted pool', {
   help: `
 The pool's name may also come before the command. A change needs a valid key,
 works whether or not the pool is mounted, and rewrites no data.`,
   examples: ['status photos', 'change-passphrase photos'],
-};
-
-export const encryption = noun('encryption', 'show and change the keys of an encrypted pool', HELP, [
-  command('status', 'list the key slots; needs no key', {
-    takes: POOL,
-    examples: ['photos'],
-    run: ({ context, pool }) => showEncryption(context, pool),
-  }),
+}).of([
+  command('status', 'list the key slots; needs no key', { takes: POOL }).action(({ context, pool }) => showEncryption(context, pool)),
   command('add-key', 'add a passphrase or a key file', {
     takes: { ...POOL, ...NEW_KEY },
     examples: ['photos --new-key-file /etc/ostraka/photos.key'],
-    async run({ context }, { newKeyFile }) {
-      refuseTwoInputs(context, newKeyFile);
-      const keyring = await begin(context);
-      if (keyring.list.slots.length >= KEYS_MAX) fail('EINVAL', `a pool has at most ${KEYS_MAX} keys`, 'Remove one first.');
-      await change(keyring, 'add-key', { add: await readNewSlot(keyring, newKeyFile) });
-    },
+  }).action(async ({ context }, { newKeyFile }) => {
+    refuseTwoInputs(context, newKeyFile);
+    const keyring = await begin(context);
+    if (keyring.list.slots.length >= KEYS_MAX) refuse('EINVAL', `a pool has at most ${KEYS_MAX} keys`, 'Remove one first.');
+    await change(keyring, 'add-key', { add: await readNewSlot(keyring, newKeyFile) });
   }),
   command('remove-key', 'remove a key; the last one cannot be removed', {
     takes: { ...POOL, '[SLOT]': { about: 'the number of the slot (default: the slot of the key that you give)', parse: parseSlot } },
     examples: ['photos 3'],
-    async run({ context, pool }, { slot }) {
-      const keyring = await begin(context, slot === undefined);
-      const remove = slot === undefined ? keyring.slot : slotNumbered(keyring, slot);
-      if (keyring.list.slots.length === 1)
-        fail(
-          'EBUSY',
-          `slot ${remove.number} holds the last key of pool "${pool}"`,
-          'Without it, all data would be lost. Add another key first.',
-        );
-      await change(keyring, 'remove-key', { remove });
-    },
+  }).action(async ({ context, pool }, { slot }) => {
+    const keyring = await begin(context, slot === undefined);
+    const remove = slot === undefined ? keyring.slot : slotNumbered(keyring, slot);
+    if (keyring.list.slots.length === 1)
+      throw new OperatingError('EBUSY', `slot ${remove.number} holds the last key of pool "${pool}"`, {
+        hint: 'Without it, all data would be lost. Add another key first.',
+      });
+    await change(keyring, 'remove-key', { remove });
   }),
   command('change-passphrase', 'replace a passphrase or a key file with a new one', {
     takes: {
@@ -97,50 +84,39 @@ export const encryption = noun('encryption', 'show and change the keys of an enc
       '--slot <SLOT>': { about: 'the slot to replace (default: the slot of the key that you give)', parse: parseSlot },
     },
     help: 'If you have forgotten the passphrase, give the recovery key instead.',
-    examples: ['photos'],
-    async run({ context, pool }, { slot, newKeyFile }) {
-      refuseTwoInputs(context, newKeyFile);
-      const keyring = await begin(context, slot === undefined);
-      const remove = slot === undefined ? slotToReplace(keyring) : slotNumbered(keyring, slot);
-      if (remove?.kind === 'recovery')
-        fail('EINVAL', `slot ${remove.number} holds the recovery key`, `Run: ostraka encryption replace-recovery-key ${pool}`);
-      await change(keyring, 'change-passphrase', { add: await readNewSlot(keyring, newKeyFile), remove });
-    },
+  }).action(async ({ context, pool }, { slot, newKeyFile }) => {
+    refuseTwoInputs(context, newKeyFile);
+    const keyring = await begin(context, slot === undefined);
+    const remove = slot === undefined ? slotToReplace(keyring) : slotNumbered(keyring, slot);
+    if (remove?.kind === 'recovery')
+      refuse('EINVAL', `slot ${remove.number} holds the recovery key`, `Run: ostraka encryption replace-recovery-key ${pool}`);
+    await change(keyring, 'change-passphrase', { add: await readNewSlot(keyring, newKeyFile), remove });
   }),
-  command('replace-recovery-key', 'print a new recovery key, and remove the old one', {
-    takes: POOL,
-    examples: ['photos'],
-    run: replaceRecoveryKey,
-  }),
+  command('replace-recovery-key', 'print a new recovery key, and remove the old one', { takes: POOL }).action(replaceRecoveryKey),
   command('remember-key-file', 'make all commands on this machine use the file of --key-file', {
     takes: POOL,
     examples: ['photos --key-file photos.key'],
-    async run({ context, folders, output, pool }) {
-      const keyFile = await pathToRemember(context.keyFile);
-      // The path is stored only once that file has unlocked the pool.
-      await checkKeyFilePlace(context, keyFile, placesOf((await begin(context)).definition));
-      await changeDefinition(folders, pool, (known) => ({ ...known, encryption: { keyFile } }));
-      await beginAction(context, pool, 'encryption-remember-key-file', { keyFile })('ok');
-      output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
-      output.result({ pool, key_file: keyFile });
-    },
+  }).action(async ({ context, folders, output, pool }) => {
+    const keyFile = await pathToRemember(context.keyFile);
+    // The path is stored only once that file has unlocked the pool.
+    await checkKeyFilePlace(context, keyFile, placesOf((await begin(context)).definition));
+    await changeDefinition(folders, pool, (known) => ({ ...known, encryption: { keyFile } }));
+    await beginAction(context, pool, 'encryption-remember-key-file', { keyFile })('ok');
+    output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
+    output.result({ pool, key_file: keyFile });
   }),
-  command('forget-key-file', 'stop using the remembered key file', {
-    takes: POOL,
-    examples: ['photos'],
-    async run({ context, folders, output, pool }) {
-      await readEncrypted(context, pool);
-      await changeDefinition(folders, pool, (known) => ({ ...known, encryption: {} }));
-      await beginAction(context, pool, 'encryption-forget-key-file')('ok');
-      output.line(`The definition of pool "${pool}" names no key file. The file itself still unlocks the pool.`);
-      output.result({ pool, key_file: null });
-    },
+  command('forget-key-file', 'stop using the remembered key file', { takes: POOL }).action(async ({ context, folders, output, pool }) => {
+    await readEncrypted(context, pool);
+    await changeDefinition(folders, pool, (known) => ({ ...known, encryption: {} }));
+    await beginAction(context, pool, 'encryption-forget-key-file')('ok');
+    output.line(`The definition of pool "${pool}" names no key file. The file itself still unlocks the pool.`);
+    output.result({ pool, key_file: null });
   }),
 ]);
 
 function parseSlot(text: string): number {
   if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
-  return fail('EINVAL', `"${text}" is not the number of a key slot`, '"ostraka encryption status NAME" lists the slots.');
+  return refuse('EINVAL', `"${text}" is not the number of a key slot`, '"ostraka encryption status NAME" lists the slots.');
 }
 
 /**
@@ -239,12 +215,12 @@ async function readNewSlot(keyring: Keyring, file: string | undefined): Promise<
   const key = await readNewSecret(context, file, '--new-key-file', placesOf(definition));
   const existing = await unlock(definition, [list], key.secret).catch(ignoreFailure);
   if (existing === undefined) return newSlot(keyring, key);
-  throw new OperatingError('EEXIST', `the new key is already in slot ${existing.slot.number}`, { hint: 'Nothing was changed.' });
+  return refuse('EEXIST', `the new key is already in slot ${existing.slot.number}`, 'Nothing was changed.');
 }
 
 function refuseTwoInputs(context: Context, newKeyFile: string | undefined): void {
   if (context.keyFile === STANDARD_INPUT && newKeyFile === STANDARD_INPUT && !isTyped(context, STANDARD_INPUT))
-    throw new OperatingError('EINVAL', 'only one of the two keys can come from standard input', { hint: 'Give a file for the other.' });
+    refuse('EINVAL', 'only one of the two keys can come from standard input', 'Give a file for the other.');
 }
 
 /** Has the daemon replace the slots `from` with `to`, unless another command has changed them. */
@@ -258,7 +234,7 @@ async function send(
   const current = await client.request({ verb: 'encryption-slots' });
   const added = to.filter((slot) => !from.includes(slot));
   if (current.slots.map(slotText).join() !== from.map(slotText).join() || added.some(({ number }) => number <= current.lastNumber))
-    throw new OperatingError('EBUSY', 'another command has changed the keys in the meantime', { hint: 'Run the command again.' });
+    refuse('EBUSY', 'another command has changed the keys in the meantime', 'Run the command again.');
   const content = { lastNumber: Math.max(current.lastNumber, list.lastNumber, ...to.map(({ number }) => number)), slots: [...to] };
   const proof = proveChange(keys, current.mac, content);
   return client.request({ verb: 'encryption-change', action, base: current.mac, ...content, proof });
@@ -315,8 +291,7 @@ async function replaceRecoveryKey({ context, output, pool: name }: Session): Pro
   const action = 'replace-recovery-key';
   const keyring = await begin(context);
   const { slots } = keyring.list;
-  if (slots.length >= KEY_SLOTS_MAX)
-    throw new OperatingError('EINVAL', 'no key slot is free for the new recovery key', { hint: 'Remove a key first.' });
+  if (slots.length >= KEY_SLOTS_MAX) refuse('EINVAL', 'no key slot is free for the new recovery key', 'Remove a key first.');
   const recoveryKey = newRecoveryKey(systemRandom);
   const slot = await newSlot(keyring, { kind: 'recovery', secret: new Secret(recoveryKey) });
   const old = slots.filter(({ kind }) => kind === 'recovery');
@@ -326,7 +301,7 @@ async function replaceRecoveryKey({ context, output, pool: name }: Session): Pro
     output.line(`The new recovery key of pool "${name}" is in slot ${slot.number}.`);
     printRecoveryKey(output, recoveryKey);
     output.result({ pool: name, ...added, removed_slots: old.map(({ number }) => number), recovery_key: recoveryKey });
-    if (output.readerGone) throw new OperatingError('EPIPE', 'the new recovery key could not be printed, so the old one is kept');
+    if (output.readerGone) refuse('EPIPE', 'the new recovery key could not be printed, so the old one is kept');
     await output.drained();
     const kept = both.filter((each) => !old.includes(each));
     warnOfOutdated(context, old.length === 0 ? added : await send(keyring, client, action, both, kept));

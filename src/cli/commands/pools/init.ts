@@ -3,7 +3,7 @@ import { slotListsOf } from '../../../admin/client/unlock.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
 import { systemRandom } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
-import { OperatingError, asOperatingError } from '../../../base/errors.js';
+import { OperatingError, asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseCode, formatCode } from '../../../base/values/code.js';
 import type { PoolDefinition } from '../../../config/pool-definition.js';
@@ -15,7 +15,6 @@ import { unlockSlots } from '../../keys/find-key.js';
 import { checkKeyFilePlace, REMEMBER_HELP, pathToRemember, firstSecrets, placesOf, printRecoveryKey } from '../../keys/read-secret.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
-import { fail } from '../../shared/parameters.js';
 import type { Work } from '../../shared/with-pool.js';
 
 export const init = command('init', 'create a pool from empty directories, each on its own disk', {
@@ -45,11 +44,12 @@ Example:
   ostraka init private --encrypt --disk /mnt/{a,b,c,d,e,f}
   ostraka init wide --disk 's3://shards/wide?endpoint=https://'{a,b,c}.example \\
     --zone a b c --witness /mnt/{x,y,z}/wide`,
-  async run({ context, folders, output, pool: name, open }, { disk: disks, witness: witnesses = [], zone: zones = [], encrypt, ...given }) {
+}).action(
+  async ({ context, folders, output, pool: name, open }, { disk: disks, witness: witnesses = [], zone: zones = [], encrypt, ...given }) => {
     const groups = parseGroupAssignments(given.group ?? [], disks);
     const code = given.code === undefined ? undefined : parseCode(given.code);
     if (!encrypt && (given.keyFile ?? given.rememberKeyFile) !== undefined)
-      fail('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
+      refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
     const recoveryKey = newRecoveryKey(systemRandom);
     const encryption: NewEncryption | undefined = encrypt && {
       keyFile: given.rememberKeyFile && (await pathToRemember(given.keyFile)),
@@ -82,7 +82,7 @@ Example:
       });
     output.result({ ...definitionReport(definition), voters, warnings, notes, ...(keys !== undefined && { recovery_key: recoveryKey }) });
   },
-});
+);
 
 export const register = command('import', 'register an existing pool on this machine, such as one moved from another machine', {
   takes: {
@@ -91,26 +91,25 @@ export const register = command('import', 'register an existing pool on this mac
     '--remember-key-file': REMEMBER_HELP,
   },
   examples: ['--disk /mnt/a /mnt/b /mnt/c'],
-  async run({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile }) {
-    const keyFile = rememberKeyFile && (await pathToRemember(context.keyFile));
-    const { definition, missing } = await importPool({
-      ...{ folders, directories, name: wanted, keyFile },
-      verifyKey: async (pool, superblocks) => {
-        if (pool.encryption !== undefined) await unlockSlots(context, pool, slotListsOf(superblocks));
-        else if (context.keyFile !== undefined) throw notEncrypted(pool);
-        if (keyFile !== undefined) await checkKeyFilePlace(context, keyFile, { directories });
-      },
-    });
-    const { name, code, members, settings } = definition;
-    await beginAction(context, name, 'import', { directories: placesOf(definition).directories })('ok');
-    for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
-    output.line(`Imported pool "${name}" (${code}, ${plural(members.length, 'member')}).`);
-    output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${name}`);
-    if (Object.keys(settings).length === 0)
-      output.line('A setting that was only in a lost pool definition, where version 0.1.0 kept all of them, has its default again.');
-    output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
-    output.result({ ...definitionReport(definition), missing });
-  },
+}).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile }) => {
+  const keyFile = rememberKeyFile && (await pathToRemember(context.keyFile));
+  const { definition, missing } = await importPool({
+    ...{ folders, directories, name: wanted, keyFile },
+    verifyKey: async (pool, superblocks) => {
+      if (pool.encryption !== undefined) await unlockSlots(context, pool, slotListsOf(superblocks));
+      else if (context.keyFile !== undefined) throw notEncrypted(pool);
+      if (keyFile !== undefined) await checkKeyFilePlace(context, keyFile, { directories });
+    },
+  });
+  const { name, code, members, settings } = definition;
+  await beginAction(context, name, 'import', { directories: placesOf(definition).directories })('ok');
+  for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
+  output.line(`Imported pool "${name}" (${code}, ${plural(members.length, 'member')}).`);
+  output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${name}`);
+  if (Object.keys(settings).length === 0)
+    output.line('A setting that was only in a lost pool definition, where version 0.1.0 kept all of them, has its default again.');
+  output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
+  output.result({ ...definitionReport(definition), missing });
 });
 
 function definitionReport({ name, poolId, code, members, encryption }: PoolDefinition): Record<string, unknown> {
@@ -127,7 +126,7 @@ function parseGroupAssignments(given: readonly string[], disks: readonly string[
   const groups = new Map<string, string[]>();
   for (const text of given) {
     const at = text.lastIndexOf('=');
-    if (at < 0) throw new OperatingError('EINVAL', `"${text}" is not a valid group assignment`, { hint: 'Give DIR=GROUP.' });
+    if (at < 0) refuse('EINVAL', `"${text}" is not a valid group assignment`, 'Give DIR=GROUP.');
     const [path, group] = [resolvePlace(text.slice(0, at)), parseGroup(text.slice(at + 1))];
     const number = disks.findIndex((disk) => resolvePlace(disk) === path) + 1;
     if (number === 0)

@@ -50,30 +50,29 @@ until the end. A legal hold lasts until it is turned off.`,
     '/srv/backup/2031-05 --clear --bypass-governance',
     'photos /2031 --legal-hold on',
   ],
-  async run({ context, output }, { pool: named, path, until, compliance, clear, legalHold, bypassGovernance }) {
-    if (until === undefined && compliance) refuse('EINVAL', '--compliance needs --until');
-    if (until === undefined && !clear && bypassGovernance) refuse('EINVAL', '--bypass-governance needs --until or --clear');
-    const changes = (until ?? clear ?? legalHold) !== undefined;
-    const wanted: SetRequest['lock'] = {
-      ...(until !== undefined && { retention: { mode: compliance ? 'compliance' : 'governance', untilMs: parseEnd(until, nowMs()) } }),
-      ...(clear && { retention: null }),
-      ...(legalHold && { legalHold: legalHold === 'on' }),
-      bypassGovernance,
-    };
-    await withPath(context, named, path, changes ? 'lock-set' : 'lock-show', async ({ client, pool, place, path: absolute }) => {
-      const before = await client.request({ verb: 'lock-show', ...place });
-      const name = changes && named === undefined ? await nameOf(path) : undefined;
-      const totals = changes ? await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before) : undefined;
-      const report = changes ? await client.request({ verb: 'lock-show', ...place }) : before;
-      if (totals !== undefined && totals.refused > 0) {
-        const message = `the lock of ${plural(totals.refused, 'entry', 'entries')} was not changed: ${totals.refusal ?? ''}`;
-        const hint = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.${bypassGovernance ? '' : ` ${BYPASS_HINT}`}`;
-        throw new OperatingError('EPERM', message, { path, hint });
-      }
-      print(output, path, report, totals);
-      output.result({ pool, path: absolute, ...report, ...(totals && { changed: totals.changed, unchanged: totals.unchanged }) });
-    });
-  },
+}).action(async ({ context, output }, { pool: named, path, until, compliance, clear, legalHold, bypassGovernance }) => {
+  if (until === undefined && compliance) refuse('EINVAL', '--compliance needs --until');
+  if (until === undefined && !clear && bypassGovernance) refuse('EINVAL', '--bypass-governance needs --until or --clear');
+  const changes = (until ?? clear ?? legalHold) !== undefined;
+  const wanted: SetRequest['lock'] = {
+    ...(until !== undefined && { retention: { mode: compliance ? 'compliance' : 'governance', untilMs: parseEnd(until, nowMs()) } }),
+    ...(clear && { retention: null }),
+    ...(legalHold && { legalHold: legalHold === 'on' }),
+    bypassGovernance,
+  };
+  await withPath(context, named, path, changes ? 'lock-set' : 'lock-show', async ({ client, pool, place, path: absolute }) => {
+    const before = await client.request({ verb: 'lock-show', ...place });
+    const name = changes && named === undefined ? await nameOf(path) : undefined;
+    const totals = changes ? await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before) : undefined;
+    const report = changes ? await client.request({ verb: 'lock-show', ...place }) : before;
+    if (totals !== undefined && totals.refused > 0) {
+      const message = `the lock of ${plural(totals.refused, 'entry', 'entries')} was not changed: ${totals.refusal ?? ''}`;
+      const hint = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.${bypassGovernance ? '' : ` ${BYPASS_HINT}`}`;
+      throw new OperatingError('EPERM', message, { path, hint });
+    }
+    print(output, path, report, totals);
+    output.result({ pool, path: absolute, ...report, ...(totals && { changed: totals.changed, unchanged: totals.unchanged }) });
+  });
 });
 
 /** Returns the directory and the name that `path` leads to. A file with several names is recorded under this one. */

@@ -9,7 +9,7 @@ import type { StatusReport } from '../../../monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { allPools } from '../../shared/health.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { invalid, fail } from '../../shared/parameters.js';
+import { invalid } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { withPool } from '../../shared/with-pool.js';
 
@@ -21,7 +21,7 @@ function limit(parse: (text: string) => number | undefined, hint: string): (text
   return (text, option) => (isUnlimited(text) ? null : (parse(text) ?? invalid(option, text, hint)));
 }
 
-const HELP = {
+export const quota = noun('quota', 'limit the bytes and inodes in a directory tree', {
   help: `
 A quota limits the bytes, the inodes or both in a directory tree. Bytes are
 counted without holes and before redundancy. Every file, directory and symbolic
@@ -37,9 +37,7 @@ mount can have a quota too.
 
 Usage is always exact, even after a crash. "ostraka check" verifies it.`,
   examples: ['set /srv/photos/raw --bytes 10G --inodes 100000'],
-};
-
-export const quota = noun('quota', 'limit the bytes and inodes in a directory tree', HELP, [
+}).of([
   remoteCommand('set', 'set or change the limits of a directory tree', {
     takes: {
       ...ON_POOL,
@@ -67,56 +65,53 @@ A rename between quotas moves the usage along. It fails with EXDEV for a tree of
 more than 256 inodes that has no quota of its own, and mv then copies instead. A
 hard link from one quota into another also fails with EXDEV.`,
     examples: ['/srv/photos/raw --bytes 10G --inodes 100000', '/srv/photos/raw --inodes none', 'photos /raw --bytes 10G'],
-    async run({ context, output }, { pool, dir, bytes, inodes, wait }) {
-      if (bytes === undefined && inodes === undefined) fail('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
-      const set = await withPath(context, pool, dir, 'quota-set', async ({ client, place, isDirectory }) => {
-        if (isDirectory === false)
-          throw new OperatingError('ENOTDIR', `${dir} is not a directory`, { path: dir, hint: 'Only a directory can have a quota.' });
-        // The directory's own quota is the innermost one.
-        let [own] = (await client.request({ verb: 'quota-set', ...place, bytes, inodes })).quotas;
-        for (const ino = place.ino ?? own?.directory; own !== undefined && own.directory === ino;) {
-          if (!wait || own.state === 'active') return own;
-          await systemClock.sleep(POLL_MS);
-          [own] = (await client.request({ verb: 'quota-show', ino })).quotas;
-        }
-        return refuse('ENOENT', 'the quota was cleared, or the directory was removed, while this command ran');
-      });
-      if (output.wantsJson) output.json(set);
-      else print(output, [set], '');
-    },
+  }).action(async ({ context, output }, { pool, dir, bytes, inodes, wait }) => {
+    if (bytes === undefined && inodes === undefined) refuse('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
+    const set = await withPath(context, pool, dir, 'quota-set', async ({ client, place, isDirectory }) => {
+      if (isDirectory === false)
+        throw new OperatingError('ENOTDIR', `${dir} is not a directory`, { path: dir, hint: 'Only a directory can have a quota.' });
+      // The directory's own quota is the innermost one.
+      let [own] = (await client.request({ verb: 'quota-set', ...place, bytes, inodes })).quotas;
+      for (const ino = place.ino ?? own?.directory; own !== undefined && own.directory === ino;) {
+        if (!wait || own.state === 'active') return own;
+        await systemClock.sleep(POLL_MS);
+        [own] = (await client.request({ verb: 'quota-show', ino })).quotas;
+      }
+      return refuse('ENOENT', 'the quota was cleared, or the directory was removed, while this command ran');
+    });
+    if (output.wantsJson) output.json(set);
+    else print(output, [set], '');
   }),
   remoteCommand('show', 'show the quotas that apply to a directory or file, innermost first', {
     takes: { ...ON_POOL, '<DIR>': 'a directory or file on a mounted pool or in POOL' },
     examples: ['/srv/photos/raw'],
-    async run({ context, output }, { pool, dir }) {
-      const { quotas } = await withPath(context, pool, dir, 'quota-show', ({ client, place }) =>
-        client.request({ verb: 'quota-show', ...place }),
-      );
-      print(output, quotas, `No quota applies to ${dir}.`);
-    },
+  }).action(async ({ context, output }, { pool, dir }) => {
+    const { quotas } = await withPath(context, pool, dir, 'quota-show', ({ client, place }) =>
+      client.request({ verb: 'quota-show', ...place }),
+    );
+    print(output, quotas, `No quota applies to ${dir}.`);
   }),
   remoteCommand('list', 'list the quotas of a pool, mounted or not; without NAME, those of all mounted pools', {
     takes: { '[NAME]': 'the pool' },
     examples: ['photos'],
-    async run({ context, output, remote, title }, { pool }) {
-      const found: QuotaReport[] = [];
-      const isShown = ({ mountpoint }: StatusReport): boolean => mountpoint !== null || remote !== undefined;
-      for (const name of pool === undefined ? (await allPools(context, true)).filter(isShown).map((each) => each.pool) : [pool])
-        found.push(...(await withPool(context, name, title, all, { quiet: true })));
-      print(output, found, 'There are no quotas. Create one with "ostraka quota set".');
-    },
+  }).action(async ({ context, output, remote, title }, { pool }) => {
+    const found: QuotaReport[] = [];
+    const isShown = ({ mountpoint }: StatusReport): boolean => mountpoint !== null || remote !== undefined;
+    for (const name of pool === undefined ? (await allPools(context, true)).filter(isShown).map((each) => each.pool) : [pool])
+      found.push(...(await withPool(context, name, title, all, { quiet: true })));
+    print(output, found, 'There are no quotas. Create one with "ostraka quota set".');
   }),
   remoteCommand('clear', "remove a directory's quota; its files are not affected", {
     takes: { ...ON_POOL, '<DIR>': 'a directory on a mounted pool or in POOL' },
     help: 'Enclosing and nested quotas stay in force.',
     examples: ['/srv/photos/raw'],
-    run: ({ context, output }, { pool: named, dir }) =>
-      withPath(context, named, dir, 'quota-clear', async ({ client, pool, place, path }) => {
-        const { directory = place.ino } = await client.request({ verb: 'quota-clear', ...place });
-        output.line(`Removed the quota of ${dir}.`);
-        output.result({ pool, path, directory });
-      }),
-  }),
+  }).action(({ context, output }, { pool: named, dir }) =>
+    withPath(context, named, dir, 'quota-clear', async ({ client, pool, place, path }) => {
+      const { directory = place.ino } = await client.request({ verb: 'quota-clear', ...place });
+      output.line(`Removed the quota of ${dir}.`);
+      output.result({ pool, path, directory });
+    }),
+  ),
 ]);
 
 async function all(client: Client): Promise<QuotaReport[]> {

@@ -1,6 +1,6 @@
 /** `ostraka settings`: shows and changes the settings of a pool. */
 import type { AnswerOf } from '../../../admin/operations.js';
-import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { changeDefinition, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
 import {
   defaultSettings,
@@ -32,17 +32,16 @@ Example:
 
 Settings:
 ${settingKeys.map(settingHelp).join('\n')}`,
-  async run({ context, output }, { key: words }) {
-    const changes = words.filter((text) => text.includes('='));
-    const shown = words.filter((text) => !text.includes('=')).map((text) => settingKey(text));
-    const values = effectiveSettings(await exchange(context, parseChanges(changes)));
-    const keys = shown.length > 0 ? shown : settingKeys;
-    // Each setting appears as text under the name that is typed, and as a plain value under a name that ends in its unit.
-    output.result({ ...settingsByName(keys, values), ...Object.fromEntries(keys.map(({ field }) => [field, values[field]])) });
-    const rows = keys.map((key) => [key.key, key.format(values), key.format(defaultSettings), key.summary]);
-    if (shown.length === 1) output.line(shown[0]?.format(values));
-    else if (changes.length === 0 || shown.length > 0) output.table(['SETTING', 'VALUE', 'DEFAULT', 'MEANING'], rows, [], 3);
-  },
+}).action(async ({ context, output }, { key: words }) => {
+  const changes = words.filter((text) => text.includes('='));
+  const shown = words.filter((text) => !text.includes('=')).map((text) => settingKey(text));
+  const values = effectiveSettings(await exchange(context, parseChanges(changes)));
+  const keys = shown.length > 0 ? shown : settingKeys;
+  // Each setting appears as text under the name that is typed, and as a plain value under a name that ends in its unit.
+  output.result({ ...settingsByName(keys, values), ...Object.fromEntries(keys.map(({ field }) => [field, values[field]])) });
+  const rows = keys.map((key) => [key.key, key.format(values), key.format(defaultSettings), key.summary]);
+  if (shown.length === 1) output.line(shown[0]?.format(values));
+  else if (changes.length === 0 || shown.length > 0) output.table(['SETTING', 'VALUE', 'DEFAULT', 'MEANING'], rows, [], 3);
 });
 
 function settingHelp({ key, alias, summary, values }: SettingKey): string {
@@ -105,7 +104,7 @@ async function exchange(
     const consequence = changes
       ? "The change is only in this machine's pool definition. It is stored when the pool is next opened for writing here."
       : "These are the values in this machine's pool definition.";
-    if (changes && pool.mounted) throw new OperatingError(code, problem, { hint: consequence });
+    if (changes && pool.mounted) refuse(code, problem, consequence);
     output.warning(`${problem}. ${consequence}`);
     return settings;
   }

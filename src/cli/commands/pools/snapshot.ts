@@ -26,12 +26,11 @@ import { formatTime, present } from '../../shared/values.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
 const FAILURES_KEPT_MAX = 1000;
-
 const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
 
 const keeps = (unit: string) => ({ about: `keep a snapshot for each of this many ${unit}`, parse: parseKept });
 
-const HELP = {
+export const snapshot = noun('snapshot', 'keep, compare and restore earlier states of a pool', {
   help: `
 A snapshot is a read-only copy of the entire pool at one moment. It takes space
 only for what is changed or deleted afterwards. Every user can browse it at
@@ -43,18 +42,15 @@ Example:
   ostraka snapshot create photos monday
   ls /srv/photos/.ostraka/snapshots/monday
   ostraka snapshot restore photos monday /srv/photos/2024`,
-};
-
-export const snapshot = noun('snapshot', 'keep, compare and restore earlier states of a pool', HELP, [
+}).of([
   remoteCommand('create', 'take a snapshot', {
     takes: { '<POOL>': 'the pool', '[SNAPSHOT]': 'its name; the default is the time in UTC, such as 2031-05-17T14-30-00Z' },
     help: `
 The snapshot includes every file that was closed or synced before the command.
 It is durable when the command returns.`,
     examples: ['photos', 'photos before-upgrade'],
-    async run({ output, pool, ask }, { snapshot: name }) {
-      output.line(`Created snapshot "${(await ask({ verb: 'snapshot-create', name })).name}" of pool "${pool}".`);
-    },
+  }).action(async ({ output, pool, ask }, { snapshot: name }) => {
+    output.line(`Created snapshot "${(await ask({ verb: 'snapshot-create', name })).name}" of pool "${pool}".`);
   }),
   remoteCommand('list', 'list the snapshots, and the space that deleting each would free', {
     takes: { '<POOL>': 'the pool' },
@@ -62,14 +58,12 @@ It is durable when the command returns.`,
 FREES is the file data that deleting only this snapshot would free, before
 redundancy. Data that several snapshots hold is counted for none of them.
 "ostraka status" shows what they all hold together.`,
-    examples: ['photos'],
-    async run({ output, read }) {
-      const found = await read((client) => listSnapshots(output, client));
-      const empty = 'There are no snapshots. Take one with "ostraka snapshot create".';
-      output.list(found, empty, ['SNAPSHOT', 'TAKEN', 'FREES', 'BY', 'HELD UNTIL'], rowOf, [2]);
-      if (found.some(({ freed_bytes: freed }) => freed === null))
-        output.warning('the space of some snapshots could not be counted. Run "ostraka check".');
-    },
+  }).action(async ({ output, read }) => {
+    const found = await read((client) => listSnapshots(output, client));
+    const empty = 'There are no snapshots. Take one with "ostraka snapshot create".';
+    output.list(found, empty, ['SNAPSHOT', 'TAKEN', 'FREES', 'BY', 'HELD UNTIL'], rowOf, [2]);
+    if (found.some(({ freed_bytes: freed }) => freed === null))
+      output.warning('the space of some snapshots could not be counted. Run "ostraka check".');
   }),
   remoteCommand('diff', 'list what changed since a snapshot, or between two', {
     takes: { '<POOL>': 'the pool', '<A>': 'a snapshot', '[B]': 'a later snapshot; the default is the present state' },
@@ -82,8 +76,7 @@ turn the earlier tree into the later one. A swap goes through a temporary name.
 has two lines. The files in a renamed directory have none. A changed file with
 hard links has a line for each name.`,
     examples: ['photos monday', 'photos monday tuesday | grep ^removed'],
-    run: ({ output, read }, { a, b }) => read((client) => diff(output, client, a, b)),
-  }),
+  }).action(({ output, read }, { a, b }) => read((client) => diff(output, client, a, b))),
   remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
     takes: {
       ...SNAPSHOT,
@@ -108,23 +101,23 @@ leads into the mount, and otherwise at the pool's root. / is the entire pool.
 A path that cannot be restored, such as that of a locked file, is reported, and
 the exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
-    run: ({ context, output, pool, remote, open }, { snapshot: name, oldPermissions, ...given }) =>
-      open(async (client) => {
-        const mounted = remote ? null : (await requestStatus(client)).mountpoint;
-        const mountpoint = mounted ?? (await lastMountpoint(context));
-        const path = await sourceNames(given.path, mountpoint, name);
-        const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !remote);
-        const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
-        const { failures, omissions, ...totals } = await restore(output, client, request);
-        output.line(`Restored ${totalsText(totals).join(', ')}, at ${[mounted ?? '', ...to].join('/') || '/'}.`);
-        output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures, omissions });
-        if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl'))
-          output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
-        if (totals.failed === 0) return;
-        output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
-        process.exitCode = exitCodes.failed.code;
-      }),
-  }),
+  }).action(({ context, output, pool, remote, open }, { snapshot: name, oldPermissions, ...given }) =>
+    open(async (client) => {
+      const mounted = remote ? null : (await requestStatus(client)).mountpoint;
+      const mountpoint = mounted ?? (await lastMountpoint(context));
+      const path = await sourceNames(given.path, mountpoint, name);
+      const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !remote);
+      const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
+      const { failures, omissions, ...totals } = await restore(output, client, request);
+      output.line(`Restored ${totalsText(totals).join(', ')}, at ${[mounted ?? '', ...to].join('/') || '/'}.`);
+      output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures, omissions });
+      if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl'))
+        output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
+      if (totals.failed === 0) return;
+      output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
+      process.exitCode = exitCodes.failed.code;
+    }),
+  ),
   remoteCommand('delete', 'delete a snapshot, and free the space that only it holds', {
     takes: SNAPSHOT,
     help: `
@@ -132,11 +125,10 @@ The command returns when the snapshot's space is free. It works on a full pool.
 If it is interrupted after the snapshot has disappeared, the daemon frees the
 rest in the background, or at its next start.`,
     examples: ['photos monday'],
-    async run({ output, pool, open }, { snapshot: name }) {
-      const { done_bytes: freed } = await open((client) => deleteSnapshot(output, client, name));
-      output.line(`Deleted snapshot "${name}", which freed ${formatBytes(freed)}.`);
-      output.result({ pool, name, freed_bytes: freed });
-    },
+  }).action(async ({ output, pool, open }, { snapshot: name }) => {
+    const { done_bytes: freed } = await open((client) => deleteSnapshot(output, client, name));
+    output.line(`Deleted snapshot "${name}", which freed ${formatBytes(freed)}.`);
+    output.result({ pool, name, freed_bytes: freed });
   }),
   remoteCommand('hold', 'prevent the deletion of a snapshot until a given time', {
     takes: {
@@ -149,10 +141,9 @@ even if the pool is full. A hold can be extended, but NEVER shortened.
 
 TIME is a date, a date and time, or a duration from now.`,
     examples: ['photos monday --until 30d', 'photos monday --until "2031-05-17 14:30"'],
-    async run({ output, ask }, { snapshot: name, until }) {
-      await ask({ verb: 'snapshot-hold', name, until });
-      output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
-    },
+  }).action(async ({ output, ask }, { snapshot: name, until }) => {
+    await ask({ verb: 'snapshot-hold', name, until });
+    output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
   }),
   remoteCommand('schedule', 'take and delete snapshots automatically', {
     takes: {
@@ -176,22 +167,21 @@ count, so downtime deletes nothing.
 The schedule deletes only snapshots that it took, and never a held one. Lowering
 a count deletes snapshots at once. --off keeps them all.`,
     examples: ['photos --hourly 24 --daily 30 --monthly 12', 'photos --off'],
-    async run({ output, pool, open }, given) {
-      const wanted = PERIODS.flatMap((period) => (given[period] === undefined ? [] : [[period, given[period]] as const]));
-      if (given.off && wanted.length > 0) refuse('EINVAL', '--off cannot be combined with a count');
-      const counts = given.off ? NO_SCHEDULE : wanted.length === 0 ? undefined : Object.fromEntries(wanted);
-      const request = { verb: 'snapshot-schedule', counts } as const;
-      const { schedule, failure, unmounted } = await open(async (client, opened) => ({ ...opened, ...(await client.request(request)) }), {
-        quiet: request,
-      });
-      const text = scheduleText(schedule);
-      output.line(text === '' ? `Pool "${pool}" has no snapshot schedule.` : `Pool "${pool}" keeps ${text} snapshots.`);
-      output.result({ pool, ...schedule });
-      if (text !== '' && unmounted) output.note('The schedule runs only while the pool is mounted or served.');
-      if (failure === null) return;
-      output.warning(`the schedule failed, and will be retried: ${failure}`);
-      if (counts !== undefined) process.exitCode = exitCodes.failed.code;
-    },
+  }).action(async ({ output, pool, open }, given) => {
+    const wanted = PERIODS.flatMap((period) => (given[period] === undefined ? [] : [[period, given[period]] as const]));
+    if (given.off && wanted.length > 0) refuse('EINVAL', '--off cannot be combined with a count');
+    const counts = given.off ? NO_SCHEDULE : wanted.length === 0 ? undefined : Object.fromEntries(wanted);
+    const request = { verb: 'snapshot-schedule', counts } as const;
+    const { schedule, failure, unmounted } = await open(async (client, opened) => ({ ...opened, ...(await client.request(request)) }), {
+      quiet: request,
+    });
+    const text = scheduleText(schedule);
+    output.line(text === '' ? `Pool "${pool}" has no snapshot schedule.` : `Pool "${pool}" keeps ${text} snapshots.`);
+    output.result({ pool, ...schedule });
+    if (text !== '' && unmounted) output.note('The schedule runs only while the pool is mounted or served.');
+    if (failure === null) return;
+    output.warning(`the schedule failed, and will be retried: ${failure}`);
+    if (counts !== undefined) process.exitCode = exitCodes.failed.code;
   }),
 ]);
 

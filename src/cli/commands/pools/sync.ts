@@ -22,10 +22,8 @@ import { withDaemon } from '../../shared/with-pool.js';
 const FSYNCS_IN_FLIGHT = 4;
 const PROGRESS_INTERVAL_MS = 1000;
 
-export const sync = command('sync', 'wait until everything written so far is durable on the disks', {
-  takes: POOL,
-  examples: ['photos'],
-  async run({ folders, output, pool }) {
+export const sync = command('sync', 'wait until everything written so far is durable on the disks', { takes: POOL }).action(
+  async ({ folders, output, pool }) => {
     const definition = await readDefinition(folders, pool);
     await withDaemon(folders, definition, async (client) => {
       if (client === undefined) {
@@ -44,7 +42,7 @@ export const sync = command('sync', 'wait until everything written so far is dur
     output.line(`Everything written to pool "${pool}" so far is durable.`);
     output.result({ pool: definition.name, durable: true });
   },
-});
+);
 
 /**
  * Syncs all the files, even if some fail, and resolves with the failures.

@@ -16,14 +16,10 @@ const SHOWN_MAX = 40;
 export const where = remoteCommand('where', 'show which disks a file is on, shard by shard', {
   takes: { ...ON_POOL, '<FILE>': 'a file on a mounted pool or in POOL', '--json': 'print all blobs as JSON with stable field names' },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],
-  async run({ context, output }, { pool: named, file }) {
-    const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => ({
-      pool,
-      ...(await ask(client, place)),
-    }));
-    output.result({ file, ...found, compression_ratio: compressionRatio(...sizesOf(found.blobs)) });
-    print(output, file, found);
-  },
+}).action(async ({ context, output }, { pool: named, file }) => {
+  const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => ({ pool, ...(await ask(client, place)) }));
+  output.result({ file, ...found, compression_ratio: compressionRatio(...sizesOf(found.blobs)) });
+  print(output, file, found);
 });
 
 /** Fetches all pages and merges them into one answer. */

@@ -39,15 +39,13 @@ function userChange({ admin, policy, group, uid, gid }: Given<typeof USER_OPTION
 const isEmpty = (change: object): boolean => Object.values(change).every((value) => value === undefined);
 
 const switchUser = (name: 'disable' | 'enable', description: string): Declared =>
-  remoteCommand(name, description, {
-    takes: { ...POOL, '<USER>': 'the user' },
-    examples: ['photos alice'],
-    async run({ output, ask }, { user }) {
+  remoteCommand(name, description, { takes: { ...POOL, '<USER>': 'the user' }, examples: ['photos alice'] }).action(
+    async ({ output, ask }, { user }) => {
       output.line(`The user "${user}" is ${stateOf(await ask({ verb: 'user-set', name: user, disabled: name === 'disable' }))}.`);
     },
-  });
+  );
 
-export const user = noun('user', 'manage the users of the S3 API', { examples: ['create photos alice --policy read-only'] }, [
+export const user = noun('user', 'manage the users of the S3 API', { examples: ['create photos alice --policy read-only'] }).of([
   remoteCommand('create', 'create a user', {
     takes: { ...POOL, ...NEW_USER },
     help: `
@@ -58,34 +56,27 @@ access key from "ostraka key create".
 By default, the user's files belong to the owner of the pool's daemon. If that
 is root, they belong to uid and gid 65534 (nobody).`,
     examples: ['photos alice --policy read-only', 'photos bob --group staff --uid 1001'],
-    async run({ output, ask }, given) {
-      printUser(output, await ask({ verb: 'user-create', name: given.user, ...userChange(given), reuseName: given.reuseName }));
-    },
+  }).action(async ({ output, ask }, given) => {
+    printUser(output, await ask({ verb: 'user-create', name: given.user, ...userChange(given), reuseName: given.reuseName }));
   }),
-  remoteCommand('list', 'list the users', {
-    takes: POOL,
-    examples: ['photos'],
-    async run({ output, read }) {
-      const all = await read((client) => allPages(client, 'user-list'));
-      output.list(all, noneYet('users', 'user'), ['USER', 'STATE', 'UID:GID', 'POLICIES', 'GROUPS'], userRow);
-      for (const each of all) warnOfMissing(output, `user "${each.user}"`, each);
-    },
+  remoteCommand('list', 'list the users', { takes: POOL }).action(async ({ output, read }) => {
+    const all = await read((client) => allPages(client, 'user-list'));
+    output.list(all, noneYet('users', 'user'), ['USER', 'STATE', 'UID:GID', 'POLICIES', 'GROUPS'], userRow);
+    for (const each of all) warnOfMissing(output, `user "${each.user}"`, each);
   }),
   remoteCommand('show', "show a user's policies, groups, keys, roles and buckets", {
     takes: { ...POOL, '<USER>': 'the user' },
     examples: ['photos alice'],
-    run: async ({ output, ask }, given) => printUser(output, await ask({ verb: 'user-show', name: given.user })),
-  }),
+  }).action(async ({ output, ask }, given) => printUser(output, await ask({ verb: 'user-show', name: given.user }))),
   remoteCommand('set', 'change a user', {
     takes: { ...POOL, '<USER>': 'the user', ...USER_OPTIONS },
     help: `
 Options that are not given keep their values. "ostraka policy detach" and
 "ostraka group remove" undo --policy and --group.`,
     examples: ['photos alice --uid 1000 --gid 1000'],
-    async run({ output, ask, usage }, given) {
-      if (isEmpty(userChange(given))) usage('give an option to change, such as --uid');
-      printUser(output, await ask({ verb: 'user-set', name: given.user, ...userChange(given) }));
-    },
+  }).action(async ({ output, ask, usage }, given) => {
+    if (isEmpty(userChange(given))) usage('give an option to change, such as --uid');
+    printUser(output, await ask({ verb: 'user-set', name: given.user, ...userChange(given) }));
   }),
   switchUser('disable', "refuse all of a user's keys, session tokens and presigned URLs"),
   switchUser('enable', 'accept the keys of a disabled user again'),
@@ -96,10 +87,9 @@ The user's keys are deleted too, and roles no longer trust it. A user that owns
 buckets cannot be deleted. The name stays reserved, because ACLs and policies
 may still contain it.`,
     examples: ['photos alice'],
-    async run({ output, ask }, { user: name }) {
-      const { keys } = await ask({ verb: 'user-delete', name });
-      output.line(`Deleted the user "${name}" and ${plural(keys.length, 'access key')}.`);
-    },
+  }).action(async ({ output, ask }, { user: name }) => {
+    const { keys } = await ask({ verb: 'user-delete', name });
+    output.line(`Deleted the user "${name}" and ${plural(keys.length, 'access key')}.`);
   }),
 ]);
 
@@ -137,16 +127,14 @@ const EXPIRES = {
 } as const;
 
 const switchKey = (name: 'disable' | 'enable', description: string): Declared =>
-  remoteCommand(name, description, {
-    takes: KEY,
-    examples: [`photos ${EXAMPLE_KEY}`],
-    async run({ output, ask }, { access_key: id }) {
+  remoteCommand(name, description, { takes: KEY, examples: [`photos ${EXAMPLE_KEY}`] }).action(
+    async ({ output, ask }, { access_key: id }) => {
       const found = await ask({ verb: 'key-set', id, disabled: name === 'disable' });
       output.line(`The access key ${id} of user "${found.user}" ${found.state === 'active' ? 'is enabled' : validity(found)}.`);
     },
-  });
+  );
 
-export const key = noun('key', 'manage the access keys of the S3 API', { examples: ['create photos backup'] }, [
+export const key = noun('key', 'manage the access keys of the S3 API', { examples: ['create photos backup'] }).of([
   remoteCommand('create', 'create an access key for a user, and print its secret', {
     takes: { ...POOL, ...NEW_USER, ...EXPIRES },
     help: `
@@ -154,19 +142,14 @@ The secret is printed only once. If the user is new, it is created as by
 "ostraka user create". A key has no permissions of its own: --policy, --group,
 --admin, --uid and --gid change the user, and so apply to all of its keys.`,
     examples: ['photos backup --uid 1000 --gid 1000', 'photos guest --policy read-only --expires 90d', 'photos operator --admin --json'],
-    async run({ output, ask }, { user, reuseName, expires, ...given }) {
-      printNewKey(output, await ask({ verb: 'key-create', user, ...userChange(given), reuseName, expires }));
-    },
+  }).action(async ({ output, ask }, { user, reuseName, expires, ...given }) => {
+    printNewKey(output, await ask({ verb: 'key-create', user, ...userChange(given), reuseName, expires }));
   }),
-  remoteCommand('list', 'list the access keys, without their secrets', {
-    takes: POOL,
-    examples: ['photos'],
-    async run({ output, read }) {
-      const all = await read((client) => allPages(client, 'key-list'));
-      all.sort((a, b) => (a.user === b.user ? a.created_at - b.created_at : a.user < b.user ? -1 : 1));
-      const head = ['USER', 'ACCESS KEY', 'ADMIN', 'UID', 'GID', 'CREATED', 'STATE', 'EXPIRES'];
-      output.list(all, noneYet('access keys', 'key'), head, keyRow, [3, 4]);
-    },
+  remoteCommand('list', 'list the access keys, without their secrets', { takes: POOL }).action(async ({ output, read }) => {
+    const all = await read((client) => allPages(client, 'key-list'));
+    all.sort((a, b) => (a.user === b.user ? a.created_at - b.created_at : a.user < b.user ? -1 : 1));
+    const head = ['USER', 'ACCESS KEY', 'ADMIN', 'UID', 'GID', 'CREATED', 'STATE', 'EXPIRES'];
+    output.list(all, noneYet('access keys', 'key'), head, keyRow, [3, 4]);
   }),
   remoteCommand('rotate', 'create a new key for the same user, and let the old one expire', {
     takes: { ...KEY, '--grace <DURATION>': { about: 'how long the old key still works', default: '1d', parse: parseSeconds }, ...EXPIRES },
@@ -175,20 +158,18 @@ Both keys work during the grace period, so that clients can be switched to the
 new one. With --grace 0, the old key is refused at once. The new key expires
 only if --expires is given.`,
     examples: [`photos ${EXAMPLE_KEY} --grace 7d`],
-    async run({ output, ask }, { access_key: id, grace, expires }) {
-      const made = await ask({ verb: 'key-rotate', id, graceSeconds: grace, expires });
-      printNewKey(output, made);
-      output.remark(`The old key ${id} ${validity(made.old_key)}.`);
-    },
+  }).action(async ({ output, ask }, { access_key: id, grace, expires }) => {
+    const made = await ask({ verb: 'key-rotate', id, graceSeconds: grace, expires });
+    printNewKey(output, made);
+    output.remark(`The old key ${id} ${validity(made.old_key)}.`);
   }),
   switchKey('disable', 'refuse an access key, with its session tokens and presigned URLs'),
   switchKey('enable', 'accept a disabled access key again'),
   remoteCommand('delete', "revoke an access key; its user's other keys and buckets are kept", {
     takes: KEY,
     examples: [`photos ${EXAMPLE_KEY}`],
-    async run({ output, ask }, { access_key: id }) {
-      output.line(`Deleted the access key ${id} of user "${(await ask({ verb: 'key-delete', id })).user}".`);
-    },
+  }).action(async ({ output, ask }, { access_key: id }) => {
+    output.line(`Deleted the access key ${id} of user "${(await ask({ verb: 'key-delete', id })).user}".`);
   }),
 ]);
 
@@ -210,7 +191,7 @@ function keyRow({ user, access_key: id, admin, uid, gid, created_at: created, st
   return [user, id, admin ? 'yes' : 'no', uid, gid, formatDay(created), state, formatDay(expires)];
 }
 
-export const group = noun('group', 'manage groups of S3 users', { examples: ['create photos staff alice bob --policy read-write'] }, [
+export const group = noun('group', 'manage groups of S3 users', { examples: ['create photos staff alice bob --policy read-write'] }).of([
   remoteCommand('create', 'create a group', {
     takes: {
       ...POOL,
@@ -220,48 +201,39 @@ export const group = noun('group', 'manage groups of S3 users', { examples: ['cr
     },
     help: "The policies of a group apply to each member, in addition to the member's own.",
     examples: ['photos staff alice bob --policy read-write'],
-    async run({ output, ask }, { group: name, user: users, policy: policies }) {
-      printGroup(output, await ask({ verb: 'group-create', name, users, policies }));
-    },
+  }).action(async ({ output, ask }, { group: name, user: users, policy: policies }) => {
+    printGroup(output, await ask({ verb: 'group-create', name, users, policies }));
   }),
-  remoteCommand('list', 'list the groups', {
-    takes: POOL,
-    examples: ['photos'],
-    async run({ output, read }) {
-      const all = await read((client) => allPages(client, 'group-list'));
-      const head = ['GROUP', 'MEMBERS', 'POLICIES'];
-      output.list(all, noneYet('groups', 'group'), head, (each) => [each.group, each.member_count, formatNames(each.policies)], [1]);
-      for (const each of all) warnOfMissing(output, `group "${each.group}"`, each);
-    },
+  remoteCommand('list', 'list the groups', { takes: POOL }).action(async ({ output, read }) => {
+    const all = await read((client) => allPages(client, 'group-list'));
+    const head = ['GROUP', 'MEMBERS', 'POLICIES'];
+    output.list(all, noneYet('groups', 'group'), head, (each) => [each.group, each.member_count, formatNames(each.policies)], [1]);
+    for (const each of all) warnOfMissing(output, `group "${each.group}"`, each);
   }),
   remoteCommand('show', "show a group's policies, members and roles", {
     takes: { ...POOL, '<GROUP>': 'the group' },
     examples: ['photos staff'],
-    run: async ({ output, ask }, given) => printGroup(output, await ask({ verb: 'group-show', name: given.group })),
-  }),
+  }).action(async ({ output, ask }, given) => printGroup(output, await ask({ verb: 'group-show', name: given.group }))),
   remoteCommand('add', 'add users to a group', {
     takes: { ...POOL, '<GROUP>': 'the group', '<USER...>': 'the users' },
     examples: ['photos staff carol'],
-    async run({ output, ask }, { group: name, user: users }) {
-      await ask({ verb: 'group-add', name, users });
-      output.line(`Added ${formatNames(users)} to the group "${name}".`);
-    },
+  }).action(async ({ output, ask }, { group: name, user: users }) => {
+    await ask({ verb: 'group-add', name, users });
+    output.line(`Added ${formatNames(users)} to the group "${name}".`);
   }),
   remoteCommand('remove', 'remove users from a group', {
     takes: { ...POOL, '<GROUP>': 'the group', '<USER...>': 'the users' },
     examples: ['photos staff carol'],
-    async run({ output, ask }, { group: name, user: users }) {
-      await ask({ verb: 'group-remove', name, users });
-      output.line(`Removed ${formatNames(users)} from the group "${name}".`);
-    },
+  }).action(async ({ output, ask }, { group: name, user: users }) => {
+    await ask({ verb: 'group-remove', name, users });
+    output.line(`Removed ${formatNames(users)} from the group "${name}".`);
   }),
   remoteCommand('delete', 'delete a group that has no members, and that no role trusts', {
     takes: { ...POOL, '<GROUP>': 'the group' },
     examples: ['photos staff'],
-    async run({ output, ask }, { group: name }) {
-      await ask({ verb: 'group-delete', name });
-      output.line(`Deleted the group "${name}".`);
-    },
+  }).action(async ({ output, ask }, { group: name }) => {
+    await ask({ verb: 'group-delete', name });
+    output.line(`Deleted the group "${name}".`);
   }),
 ]);
 
@@ -282,61 +254,52 @@ function roleChange(given: Given<typeof ROLE_OPTIONS>): Omit<ControlRequest<'rol
   return { policies: given.policy, trustUsers: given.trustUser, trustGroups: given.trustGroup, sessionSecondsMax: given.maxSession };
 }
 
-export const role = noun(
-  'role',
-  'manage the roles that S3 users can assume',
-  { examples: ['create photos reader --policy read-only --trust-user alice'] },
-  [
-    remoteCommand('create', 'create a role', {
-      takes: { ...POOL, '<ROLE>': 'a name of your choice', ...ROLE_OPTIONS },
-      help: `
+export const role = noun('role', 'manage the roles that S3 users can assume', {
+  examples: ['create photos reader --policy read-only --trust-user alice'],
+}).of([
+  remoteCommand('create', 'create a role', {
+    takes: { ...POOL, '<ROLE>': 'a name of your choice', ...ROLE_OPTIONS },
+    help: `
 A trusted user calls AssumeRole with the role's ARN, and gets temporary
 credentials. They have the role's policies instead of the user's.`,
-      examples: ['photos reader --policy read-only --trust-user alice'],
-      run: async ({ output, ask }, given) => printRole(output, await ask({ verb: 'role-create', name: given.role, ...roleChange(given) })),
-    }),
-    remoteCommand('list', 'list the roles', {
-      takes: POOL,
-      examples: ['photos'],
-      async run({ output, read }) {
-        const all = await read((client) => allPages(client, 'role-list'));
-        output.list(all, noneYet('roles', 'role'), ['ROLE', 'SESSION', 'POLICIES', 'TRUSTED USERS', 'TRUSTED GROUPS'], roleRow);
-        for (const each of all) warnOfMissing(output, `role "${each.role}"`, each);
-      },
-    }),
-    remoteCommand('show', "show a role's ARN, policies and trusted users", {
-      takes: { ...POOL, '<ROLE>': 'the role' },
-      examples: ['photos reader'],
-      run: async ({ output, ask }, given) => printRole(output, await ask({ verb: 'role-show', name: given.role })),
-    }),
-    remoteCommand('set', 'change a role', {
-      takes: {
-        ...POOL,
-        '<ROLE>': 'the role',
-        ...ROLE_OPTIONS,
-        '--untrust-user <USER>': repeated('undo --trust-user'),
-        '--untrust-group <GROUP>': names('undo --trust-group'),
-      },
-      help: `
+    examples: ['photos reader --policy read-only --trust-user alice'],
+  }).action(async ({ output, ask }, given) =>
+    printRole(output, await ask({ verb: 'role-create', name: given.role, ...roleChange(given) })),
+  ),
+  remoteCommand('list', 'list the roles', { takes: POOL }).action(async ({ output, read }) => {
+    const all = await read((client) => allPages(client, 'role-list'));
+    output.list(all, noneYet('roles', 'role'), ['ROLE', 'SESSION', 'POLICIES', 'TRUSTED USERS', 'TRUSTED GROUPS'], roleRow);
+    for (const each of all) warnOfMissing(output, `role "${each.role}"`, each);
+  }),
+  remoteCommand('show', "show a role's ARN, policies and trusted users", {
+    takes: { ...POOL, '<ROLE>': 'the role' },
+    examples: ['photos reader'],
+  }).action(async ({ output, ask }, given) => printRole(output, await ask({ verb: 'role-show', name: given.role }))),
+  remoteCommand('set', 'change a role', {
+    takes: {
+      ...POOL,
+      '<ROLE>': 'the role',
+      ...ROLE_OPTIONS,
+      '--untrust-user <USER>': repeated('undo --trust-user'),
+      '--untrust-group <GROUP>': names('undo --trust-group'),
+    },
+    help: `
 Options that are not given keep their values. "ostraka policy detach" undoes
 --policy.`,
-      examples: ['photos reader --trust-group staff --max-session 8h'],
-      async run({ output, ask, usage }, given) {
-        const change = { ...roleChange(given), untrustUsers: given.untrustUser, untrustGroups: given.untrustGroup };
-        if (isEmpty(change)) usage('give an option to change, such as --trust-user');
-        printRole(output, await ask({ verb: 'role-set', name: given.role, ...change }));
-      },
-    }),
-    remoteCommand('delete', 'delete a role, and end its sessions', {
-      takes: { ...POOL, '<ROLE>': 'the role' },
-      examples: ['photos reader'],
-      async run({ output, ask }, { role: name }) {
-        await ask({ verb: 'role-delete', name });
-        output.line(`Deleted the role "${name}".`);
-      },
-    }),
-  ],
-);
+    examples: ['photos reader --trust-group staff --max-session 8h'],
+  }).action(async ({ output, ask, usage }, given) => {
+    const change = { ...roleChange(given), untrustUsers: given.untrustUser, untrustGroups: given.untrustGroup };
+    if (isEmpty(change)) usage('give an option to change, such as --trust-user');
+    printRole(output, await ask({ verb: 'role-set', name: given.role, ...change }));
+  }),
+  remoteCommand('delete', 'delete a role, and end its sessions', {
+    takes: { ...POOL, '<ROLE>': 'the role' },
+    examples: ['photos reader'],
+  }).action(async ({ output, ask }, { role: name }) => {
+    await ask({ verb: 'role-delete', name });
+    output.line(`Deleted the role "${name}".`);
+  }),
+]);
 
 function roleRow({ role, max_session_seconds: seconds, policies, trusted_users: users, trusted_groups: groups }: RoleReport): string[] {
   return [role, formatDuration(seconds), ...[policies, users, groups].map(formatNames)];

@@ -6,7 +6,7 @@ import type { BucketReport } from '../../../admin/buckets/reports.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
-import { OperatingError, ignoreFailure } from '../../../base/errors.js';
+import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { parseDuration } from '../../../base/values/duration.js';
@@ -14,7 +14,7 @@ import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../../namespace/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { POOL, parseOwnerId, invalid, type Given, fail } from '../../shared/parameters.js';
+import { POOL, parseOwnerId, invalid, type Given } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { uploadsText } from '../../shared/reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
@@ -38,7 +38,7 @@ const VERSIONING = {
   },
 } as const;
 
-export const bucket = noun('bucket', 'manage the buckets of the S3 API', { examples: ['create photos backups --owner backup'] }, [
+export const bucket = noun('bucket', 'manage the buckets of the S3 API', { examples: ['create photos backups --owner backup'] }).of([
   remoteCommand('create', 'create a bucket, or publish an existing directory as one', {
     takes: {
       ...BUCKET,
@@ -61,17 +61,16 @@ Buckets cannot be nested.`,
       'photos raw --path /srv/photos/raw --uid 1000 --gid 1000',
       'photos vault --object-lock --retention 30d',
     ],
-    async run({ context, output, pool, open }, { bucket: name, path, owner, uid, gid, ...given }) {
-      const versioning = versioningOf(given);
-      const made = await open(async (client) => {
-        const directory = path === undefined ? undefined : await locate(context, client, path);
-        return client.request({ verb: 'bucket-create', name, directory, owner, uid, gid, versioning });
-      });
-      output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
-      if (made.owner === null) output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
-      printVersioning(output, made);
-      output.result({ pool, ...made });
-    },
+  }).action(async ({ context, output, pool, open }, { bucket: name, path, owner, uid, gid, ...given }) => {
+    const versioning = versioningOf(given);
+    const made = await open(async (client) => {
+      const directory = path === undefined ? undefined : await locate(context, client, path);
+      return client.request({ verb: 'bucket-create', name, directory, owner, uid, gid, versioning });
+    });
+    output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
+    if (made.owner === null) output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
+    printVersioning(output, made);
+    output.result({ pool, ...made });
   }),
   remoteCommand('set', "change a bucket's owner, policy, public access, versioning and Object Lock", {
     takes: {
@@ -96,47 +95,42 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       'photos backups --private --no-policy',
       'photos backups --object-lock --retention 90d --compliance',
     ],
-    async run({ output, ask, usage }, { bucket: name, private: isPrivate, ...given }) {
-      const versioning = versioningOf(given);
-      const owner = typeof given.owner === 'boolean' ? null : given.owner;
-      const policy = typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
-      if ([versioning, owner, policy, isPrivate].every((each) => each === undefined))
-        usage('give an option to change, such as --versioning');
-      const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate });
-      if (owner !== undefined) output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
-      if (policy !== undefined) output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
-      if (isPrivate !== undefined) output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
-      if (policy !== undefined || isPrivate !== undefined) output.line(EXPOSURES[changed.public]);
-      if (versioning !== undefined) printVersioning(output, changed);
-    },
+  }).action(async ({ output, ask, usage }, { bucket: name, private: isPrivate, ...given }) => {
+    const versioning = versioningOf(given);
+    const owner = typeof given.owner === 'boolean' ? null : given.owner;
+    const policy = typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
+    if ([versioning, owner, policy, isPrivate].every((each) => each === undefined)) usage('give an option to change, such as --versioning');
+    const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate });
+    if (owner !== undefined) output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
+    if (policy !== undefined) output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
+    if (isPrivate !== undefined) output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
+    if (policy !== undefined || isPrivate !== undefined) output.line(EXPOSURES[changed.public]);
+    if (versioning !== undefined) printVersioning(output, changed);
   }),
   remoteCommand('show', "show a bucket's policy, ACL, ownership, Block Public Access and uploads", {
     takes: BUCKET,
     examples: ['photos backups'],
-    async run({ output, ask }, { bucket: name }) {
-      const found = await ask({ verb: 'bucket-show', name });
-      const { path, owner, ownership, policy } = found;
-      const [versioning, lock] = versioningCells(found);
-      const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
-      output.fields({ bucket: name, directory: path ?? '?', owner: owner ?? '-', versioning, lock, uploads: uploadsText(found.uploads) });
-      output.field('public', `${found.public}. ${EXPOSURES[found.public]}`);
-      output.field('blocks', formatNames(found.public_access_blocks));
-      output.field('ownership', ownership ?? '-');
-      output.field('acl', ownership === 'BucketOwnerEnforced' ? 'disabled' : formatNames(grants));
-      output.field('policy', policy === null ? '-' : 'as follows');
-      if (policy !== null) output.fileText(policy.replaceAll('\r\n', '\n').trimEnd());
-      if (found.policy_unreadable)
-        output.warning('the policy cannot be read, so every request is refused; use "ostraka bucket set" with --policy or --no-policy');
-    },
+  }).action(async ({ output, ask }, { bucket: name }) => {
+    const found = await ask({ verb: 'bucket-show', name });
+    const { path, owner, ownership, policy } = found;
+    const [versioning, lock] = versioningCells(found);
+    const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
+    output.fields({ bucket: name, directory: path ?? '?', owner: owner ?? '-', versioning, lock, uploads: uploadsText(found.uploads) });
+    output.field('public', `${found.public}. ${EXPOSURES[found.public]}`);
+    output.field('blocks', formatNames(found.public_access_blocks));
+    output.field('ownership', ownership ?? '-');
+    output.field('acl', ownership === 'BucketOwnerEnforced' ? 'disabled' : formatNames(grants));
+    output.field('policy', policy === null ? '-' : 'as follows');
+    if (policy !== null) output.fileText(policy.replaceAll('\r\n', '\n').trimEnd());
+    if (found.policy_unreadable)
+      output.warning('the policy cannot be read, so every request is refused; use "ostraka bucket set" with --policy or --no-policy');
   }),
-  remoteCommand('list', 'list the buckets with their directories, versioning, Object Lock and public access', {
-    takes: POOL,
-    examples: ['photos'],
-    async run({ output, read }) {
+  remoteCommand('list', 'list the buckets with their directories, versioning, Object Lock and public access', { takes: POOL }).action(
+    async ({ output, read }) => {
       const head = ['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'];
       output.list(await read((client) => allPages(client, 'bucket-list')), noneYet('buckets', 'bucket'), head, rowOf);
     },
-  }),
+  ),
   remoteCommand('delete', 'remove a bucket; no file is deleted', {
     takes: { ...BUCKET, '--keep-files': 'keep the directory and everything in it' },
     help: `
@@ -144,19 +138,18 @@ No file is deleted. A bucket that was created with --path is only unpublished.
 Any other bucket must be empty unless --keep-files is given. Unfinished
 multipart uploads are aborted.`,
     examples: ['photos backups'],
-    async run({ output, pool, send }, { bucket: name, keepFiles = false }) {
-      const gone = await send({ verb: 'bucket-delete', name, keepFiles });
-      const kept = keepFiles || gone.published;
-      output.line(`Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`);
-      output.result({ pool, ...gone, files_kept: kept });
-    },
+  }).action(async ({ output, pool, send }, { bucket: name, keepFiles = false }) => {
+    const gone = await send({ verb: 'bucket-delete', name, keepFiles });
+    const kept = keepFiles || gone.published;
+    output.line(`Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`);
+    output.result({ pool, ...gone, files_kept: kept });
   }),
 ]);
 
 /** Returns the inode number of a directory in the pool's mount, or else a path from the root of the pool. */
 async function locate({ context, pool, remote }: Session, client: Client, path: string): Promise<number | string> {
   // An unset shell variable must not publish the whole pool.
-  if (path === '') throw new OperatingError('EINVAL', 'the value of --path is empty', { hint: 'Give / to publish the whole pool.' });
+  if (path === '') refuse('EINVAL', 'the value of --path is empty', 'Give / to publish the whole pool.');
   const mountpoint = remote ? null : (await requestStatus(client)).mountpoint;
   if (mountpoint !== null) {
     const [found, root] = await Promise.all([path, mountpoint].map((each) => stat(each).catch(ignoreFailure)));
@@ -194,7 +187,7 @@ function parsePeriod(text: string, option: string): { count: number; unit: 'days
 /** Returns undefined if none of the options is given. @throws OperatingError EINVAL */
 function versioningOf(given: Given<typeof VERSIONING> & { readonly suspendVersioning?: boolean }): VersioningRequest | undefined {
   const { versioning, suspendVersioning, objectLock, retention, compliance, bypass } = given;
-  if (compliance && !retention) fail('EINVAL', '--compliance needs a period', 'Add one, as in --retention 30d.');
+  if (compliance && !retention) refuse('EINVAL', '--compliance needs a period', 'Add one, as in --retention 30d.');
   const change: VersioningRequest = {
     state: suspendVersioning ? 'suspended' : (versioning ?? objectLock) && 'enabled',
     objectLock,

@@ -1,7 +1,7 @@
 /** Reads the policy or other document that a command is given. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { createReadStream } from 'node:fs';
-import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { ACCOUNT_LIMITS } from '../../../namespace/limits.js';
 
 /** Reads a file, or standard input. It accepts the AWS CLI's file:// before a path, and drops a byte order mark. */
@@ -11,7 +11,7 @@ export async function readDocument(
   bytesMax: number = ACCOUNT_LIMITS.policyBytes,
 ): Promise<string> {
   if (file === undefined && process.stdin.isTTY)
-    throw new OperatingError('EINVAL', `no ${what} document was given`, { hint: 'Name a file, or give - to type the document.' });
+    refuse('EINVAL', `no ${what} document was given`, 'Name a file, or give - to type the document.');
   const path = file === undefined || file === '-' ? undefined : file.replace(/^file:\/\//, '');
   const where = path === undefined ? {} : { path };
   let data = Buffer.alloc(0);

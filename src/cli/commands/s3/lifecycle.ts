@@ -45,77 +45,70 @@ const DRY_RUN = {
 
 type DryRun = ControlRequest<'lifecycle-run'>['dryRun'];
 
-export const lifecycle = noun(
-  'lifecycle',
-  'expire objects, or change their storage class, by rules',
-  { examples: ['set photos backups old-logs --prefix logs/ --expire 90d'] },
-  [
-    remoteCommand('show|list', 'show the rules of a bucket, or of all buckets', {
-      takes: { ...POOL, '[BUCKET]': 'the bucket' },
-      examples: ['photos', 'photos backups'],
-      async run({ output, pool, read }, { bucket: name }) {
-        const buckets: LifecycleReport[] = [];
-        await read(async (client) => {
-          for (const bucket of await bucketsOf(client, name)) buckets.push(await client.request({ verb: 'lifecycle-show', bucket }));
-        });
-        output.result({ pool, buckets });
-        if (buckets.length === 0) output.line('No bucket has lifecycle rules.');
-        for (const [at, report] of buckets.entries()) {
-          if (at > 0) output.line();
-          printRules(output, report);
-        }
-      },
-    }),
-    remoteCommand('set', 'add or replace a rule, or replace all rules', {
-      takes: {
-        ...POOL,
-        '<BUCKET>': 'the bucket',
-        '[RULE]': 'the name of the rule',
-        '--file <FILE>': 'replace all rules by those in a JSON document; - is standard input',
-        ...RULE,
-        ...DRY_RUN,
-      },
-      help: `
+export const lifecycle = noun('lifecycle', 'expire objects, or change their storage class, by rules', {
+  examples: ['set photos backups old-logs --prefix logs/ --expire 90d'],
+}).of([
+  remoteCommand('show|list', 'show the rules of a bucket, or of all buckets', {
+    takes: { ...POOL, '[BUCKET]': 'the bucket' },
+    examples: ['photos', 'photos backups'],
+  }).action(async ({ output, pool, read }, { bucket: name }) => {
+    const buckets: LifecycleReport[] = [];
+    await read(async (client) => {
+      for (const bucket of await bucketsOf(client, name)) buckets.push(await client.request({ verb: 'lifecycle-show', bucket }));
+    });
+    output.result({ pool, buckets });
+    if (buckets.length === 0) output.line('No bucket has lifecycle rules.');
+    for (const [at, report] of buckets.entries()) {
+      if (at > 0) output.line();
+      printRules(output, report);
+    }
+  }),
+  remoteCommand('set', 'add or replace a rule, or replace all rules', {
+    takes: {
+      ...POOL,
+      '<BUCKET>': 'the bucket',
+      '[RULE]': 'the name of the rule',
+      '--file <FILE>': 'replace all rules by those in a JSON document; - is standard input',
+      ...RULE,
+      ...DRY_RUN,
+    },
+    help: `
 With RULE, the options describe one rule, which is added or replaces the rule of
 that name. With --file, all rules are replaced by a document in the JSON of
 "aws s3api put-bucket-lifecycle-configuration".
 
 Rules also apply to files that are written through the mount, and to those that
 exist already. They take effect within a minute: try --dry-run first.`,
-      examples: [
-        'photos site logs --prefix log/ --expire 90d --dry-run',
-        'photos site history --expire-noncurrent 30d',
-        'photos site cold --transition 30d:ARCHIVE',
-        'photos site --file rules.json',
-      ],
-      async run({ output, ask, read }, { bucket, rule, file, ...given }) {
-        const [dryRun, change] = [dryRunOf(given), await documentOf(rule, file, given)];
-        if (dryRun === undefined) printRules(output, await ask({ verb: 'lifecycle-set', bucket, ...change }));
-        else await read((client) => run(output, client, bucket, { ...dryRun, ...change }));
-      },
-    }),
-    remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
-      takes: { ...POOL, '<BUCKET>': 'the bucket', '[RULE]': 'the name of the rule', '--all': 'remove all rules' },
-      examples: ['photos backups old-logs', 'photos backups --all'],
-      async run({ output, ask }, { bucket, rule: remove, all = false }) {
-        if (all === (remove !== undefined)) refuse('EINVAL', 'give either the name of a rule or --all');
-        printRules(output, await ask({ verb: 'lifecycle-set', bucket, remove }));
-      },
-    }),
-    remoteCommand('run', 'apply the rules now, or list what they would do', {
-      takes: { ...POOL, '[BUCKET]': 'the bucket (default: all buckets)', ...DRY_RUN },
-      help: `
+    examples: [
+      'photos site logs --prefix log/ --expire 90d --dry-run',
+      'photos site history --expire-noncurrent 30d',
+      'photos site cold --transition 30d:ARCHIVE',
+      'photos site --file rules.json',
+    ],
+  }).action(async ({ output, ask, read }, { bucket, rule, file, ...given }) => {
+    const [dryRun, change] = [dryRunOf(given), await documentOf(rule, file, given)];
+    if (dryRun === undefined) printRules(output, await ask({ verb: 'lifecycle-set', bucket, ...change }));
+    else await read((client) => run(output, client, bucket, { ...dryRun, ...change }));
+  }),
+  remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
+    takes: { ...POOL, '<BUCKET>': 'the bucket', '[RULE]': 'the name of the rule', '--all': 'remove all rules' },
+    examples: ['photos backups old-logs', 'photos backups --all'],
+  }).action(async ({ output, ask }, { bucket, rule: remove, all = false }) => {
+    if (all === (remove !== undefined)) refuse('EINVAL', 'give either the name of a rule or --all');
+    printRules(output, await ask({ verb: 'lifecycle-set', bucket, remove }));
+  }),
+  remoteCommand('run', 'apply the rules now, or list what they would do', {
+    takes: { ...POOL, '[BUCKET]': 'the bucket (default: all buckets)', ...DRY_RUN },
+    help: `
 A mounted or served pool applies its rules by itself, once a day. This command
 applies them now, and lists each action. A locked version is never removed.
 It also aborts the uploads that have expired by the setting upload-expiry.`,
-      examples: ['photos', 'photos backups --dry-run --at 30d'],
-      async run({ output, open }, given) {
-        const dryRun = dryRunOf(given);
-        await open((client) => run(output, client, given.bucket, dryRun), { quiet: { verb: 'lifecycle-run', dryRun } });
-      },
-    }),
-  ],
-);
+    examples: ['photos', 'photos backups --dry-run --at 30d'],
+  }).action(async ({ output, open }, given) => {
+    const dryRun = dryRunOf(given);
+    await open((client) => run(output, client, given.bucket, dryRun), { quiet: { verb: 'lifecycle-run', dryRun } });
+  }),
+]);
 
 function dryRunOf({ dryRun, at }: Given<typeof DRY_RUN>): DryRun {
   if (at !== undefined && !dryRun) refuse('EINVAL', '--at needs --dry-run');

@@ -22,105 +22,95 @@ const attachment = (verb: 'attach' | 'detach', done: string, to: string): Declar
 The built-in policies are admin, read-write, read-only, write-only and
 own-buckets. The change applies from the next request on.`,
     examples: ['photos read-only --user alice', 'photos uploads --group staff --role ci'],
-    async run({ output, ask, usage }, { policy: words, user: users, group: groups, role: roles }) {
-      if ((users ?? groups ?? roles) === undefined) usage('give --user, --group or --role');
-      const report = await ask({ verb: `policy-${verb}`, policies: words.flatMap(splitNames), users, groups, roles });
-      output.line(`${done} ${report.policies.join(', ')} ${to} ${formatHolders(report)}.`);
-    },
+  }).action(async ({ output, ask, usage }, { policy: words, user: users, group: groups, role: roles }) => {
+    if ((users ?? groups ?? roles) === undefined) usage('give --user, --group or --role');
+    const report = await ask({ verb: `policy-${verb}`, policies: words.flatMap(splitNames), users, groups, roles });
+    output.line(`${done} ${report.policies.join(', ')} ${to} ${formatHolders(report)}.`);
   });
 
-export const policy = noun(
-  'policy',
-  'manage the policies of S3 users, groups and roles',
-  { examples: ['attach photos read-only --user alice'] },
-  [
-    remoteCommand('create', 'store a policy', {
-      takes: {
-        ...POOL,
-        '<POLICY>': 'a name of your choice',
-        '[FILE]': 'the document (default: standard input)',
-        '--replace': 'replace the policy if it exists',
-      },
-      help: `
+export const policy = noun('policy', 'manage the policies of S3 users, groups and roles', {
+  examples: ['attach photos read-only --user alice'],
+}).of([
+  remoteCommand('create', 'store a policy', {
+    takes: {
+      ...POOL,
+      '<POLICY>': 'a name of your choice',
+      '[FILE]': 'the document (default: standard input)',
+      '--replace': 'replace the policy if it exists',
+    },
+    help: `
 The file is an identity policy in the JSON language of AWS IAM. A policy with an
 element that Ostraka does not evaluate is refused. It has no effect until it is
 attached.`,
-      examples: ['photos uploads uploads.json', 'photos uploads --replace < uploads.json'],
-      async run({ output, ask }, { policy: name, file, replace }) {
-        const stored = await ask({ verb: 'policy-create', name, document: await readDocument(file), replace });
-        output.line(`Stored the policy "${stored.policy}". ${attachments(stored)}`);
-      },
-    }),
-    remoteCommand('list', 'list the built-in and the stored policies', {
-      takes: POOL,
-      examples: ['photos'],
-      async run({ output, read }) {
-        const all = await read((client) => allPages(client, 'policy-list'));
-        const rowOf = (each: PolicyReport): Cell[] => [each.policy, each.built_in ? 'built-in' : 'stored', each.attachment_count];
-        output.list(all, noneYet('policies', 'policy'), ['POLICY', 'KIND', 'ATTACHED'], rowOf, [2]);
-      },
-    }),
-    remoteCommand('show', "print a policy's document", {
-      takes: { ...POOL, '<POLICY>': 'the policy' },
-      help: `
+    examples: ['photos uploads uploads.json', 'photos uploads --replace < uploads.json'],
+  }).action(async ({ output, ask }, { policy: name, file, replace }) => {
+    const stored = await ask({ verb: 'policy-create', name, document: await readDocument(file), replace });
+    output.line(`Stored the policy "${stored.policy}". ${attachments(stored)}`);
+  }),
+  remoteCommand('list', 'list the built-in and the stored policies', { takes: POOL }).action(async ({ output, read }) => {
+    const all = await read((client) => allPages(client, 'policy-list'));
+    const rowOf = (each: PolicyReport): Cell[] => [each.policy, each.built_in ? 'built-in' : 'stored', each.attachment_count];
+    output.list(all, noneYet('policies', 'policy'), ['POLICY', 'KIND', 'ATTACHED'], rowOf, [2]);
+  }),
+  remoteCommand('show', "print a policy's document", {
+    takes: { ...POOL, '<POLICY>': 'the policy' },
+    help: `
 The document goes to standard output, so that it can be saved and edited. The
 users, groups and roles that it is attached to go to standard error.`,
-      examples: ['photos read-only > mine.json'],
-      async run({ output, ask }, { policy: name }) {
-        const found = await ask({ verb: 'policy-show', name });
-        output.fileText(found.document.replaceAll('\r\n', '\n').trimEnd());
-        if (!output.wantsJson) output.note(attachments(found));
-      },
-    }),
-    attachment('attach', 'Attached', 'to'),
-    attachment('detach', 'Detached', 'from'),
-    remoteCommand('test', 'say whether a request would be allowed, and by which statement', {
-      takes: {
-        ...POOL,
-        '<ACTION>': 'an action as a policy names it, such as s3:GetObject',
-        '[RESOURCE]': 's3://BUCKET/KEY, BUCKET/KEY, a bucket, a role or an ARN',
-        '--user <USER>': { about: 'the request is signed by this user', conflicts: ['role', 'sessionName'] },
-        '--role <ROLE>': 'it is signed by a session of this role',
-        '--anonymous': { about: 'it is not signed', conflicts: ['user', 'role', 'sessionName', 'sessionPolicy'] },
-        '--session-name <SESSION>': "the name of the role's session (default: test)",
-        '--session-policy <FILE>': 'it has temporary credentials with this policy',
-        '--source-ip <ADDRESS>': "the client's address (default: 127.0.0.1)",
-        '--tls': 'the client uses TLS',
-        '--version-id <ID>': 'the request names this version',
-        '--context <KEY=VALUE>': { about: 'the value of a condition key; may be repeated', collect: collectPair },
-      },
-      help: `
+    examples: ['photos read-only > mine.json'],
+  }).action(async ({ output, ask }, { policy: name }) => {
+    const found = await ask({ verb: 'policy-show', name });
+    output.fileText(found.document.replaceAll('\r\n', '\n').trimEnd());
+    if (!output.wantsJson) output.note(attachments(found));
+  }),
+  attachment('attach', 'Attached', 'to'),
+  attachment('detach', 'Detached', 'from'),
+  remoteCommand('test', 'say whether a request would be allowed, and by which statement', {
+    takes: {
+      ...POOL,
+      '<ACTION>': 'an action as a policy names it, such as s3:GetObject',
+      '[RESOURCE]': 's3://BUCKET/KEY, BUCKET/KEY, a bucket, a role or an ARN',
+      '--user <USER>': { about: 'the request is signed by this user', conflicts: ['role', 'sessionName'] },
+      '--role <ROLE>': 'it is signed by a session of this role',
+      '--anonymous': { about: 'it is not signed', conflicts: ['user', 'role', 'sessionName', 'sessionPolicy'] },
+      '--session-name <SESSION>': "the name of the role's session (default: test)",
+      '--session-policy <FILE>': 'it has temporary credentials with this policy',
+      '--source-ip <ADDRESS>': "the client's address (default: 127.0.0.1)",
+      '--tls': 'the client uses TLS',
+      '--version-id <ID>': 'the request names this version',
+      '--context <KEY=VALUE>': { about: 'the value of a condition key; may be repeated', collect: collectPair },
+    },
+    help: `
 The answer is that of the S3 server, with the present policies, ACLs and tags.
 No request is made, and S3 need not be enabled. The exit code is 0 if the action
 is allowed, and ${exitCodes.denied.code} if it is denied. For a listing, KEY is the prefix.`,
-      examples: [
-        'photos --user alice s3:GetObject s3://home/alice/a.txt',
-        'photos --anonymous s3:ListBucket home --source-ip 10.1.2.3',
-        'photos --role ci ListBucket www --context s3:prefix=a/',
-      ],
-      async run(
-        { output, ask, usage },
-        { action, resource, user, role, sessionName, sourceIp, versionId, tls = false, context = [], ...given },
-      ) {
-        if ((user ?? role ?? given.anonymous) === undefined) usage('give --user, --role or --anonymous');
-        const sessionPolicy = given.sessionPolicy === undefined ? undefined : await readDocument(given.sessionPolicy);
-        const caller = { user, role, sessionName, sessionPolicy, sourceIp, tls };
-        const report = await ask({ verb: 'policy-test', ...caller, action, resource, versionId, context });
-        output.line(`${report.allowed ? 'Allowed' : 'Denied'}: ${report.reason}.`);
-        output.lines([...(report.statement?.text.split('\n') ?? []), ...report.notes]);
-        if (!report.allowed) process.exitCode = exitCodes.denied.code;
-      },
-    }),
-    remoteCommand('delete', 'delete a stored policy that is not attached', {
-      takes: { ...POOL, '<POLICY>': 'the policy' },
-      examples: ['photos uploads'],
-      async run({ output, ask }, { policy: name }) {
-        await ask({ verb: 'policy-delete', name });
-        output.line(`Deleted the policy "${name}".`);
-      },
-    }),
-  ],
-);
+    examples: [
+      'photos --user alice s3:GetObject s3://home/alice/a.txt',
+      'photos --anonymous s3:ListBucket home --source-ip 10.1.2.3',
+      'photos --role ci ListBucket www --context s3:prefix=a/',
+    ],
+  }).action(
+    async (
+      { output, ask, usage },
+      { action, resource, user, role, sessionName, sourceIp, versionId, tls = false, context = [], ...given },
+    ) => {
+      if ((user ?? role ?? given.anonymous) === undefined) usage('give --user, --role or --anonymous');
+      const sessionPolicy = given.sessionPolicy === undefined ? undefined : await readDocument(given.sessionPolicy);
+      const caller = { user, role, sessionName, sessionPolicy, sourceIp, tls };
+      const report = await ask({ verb: 'policy-test', ...caller, action, resource, versionId, context });
+      output.line(`${report.allowed ? 'Allowed' : 'Denied'}: ${report.reason}.`);
+      output.lines([...(report.statement?.text.split('\n') ?? []), ...report.notes]);
+      if (!report.allowed) process.exitCode = exitCodes.denied.code;
+    },
+  ),
+  remoteCommand('delete', 'delete a stored policy that is not attached', {
+    takes: { ...POOL, '<POLICY>': 'the policy' },
+    examples: ['photos uploads'],
+  }).action(async ({ output, ask }, { policy: name }) => {
+    await ask({ verb: 'policy-delete', name });
+    output.line(`Deleted the policy "${name}".`);
+  }),
+]);
 
 function collectPair(word: string, before: [string, string][] = []): [string, string][] {
   const equals = word.indexOf('=');

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import type { ControlRequest, AnswerOf } from '../../../admin/operations.js';
 import { systemRandom } from '../../../base/async/clock.js';
-import { OperatingError } from '../../../base/errors.js';
+import { refuse } from '../../../base/errors.js';
 import { parseCount } from '../../../base/values/number.js';
 import { nodeNotRunning } from '../../../config/cluster-settings.js';
 import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../../config/console-settings.js';
@@ -26,7 +26,7 @@ import { parseNetwork } from '../../../frontend/s3/policy/scalars.js';
 import { s3Report, type S3Report, type ConsoleReport, consoleReport } from '../../../monitoring/api/server-report.js';
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
-import { repeated, POOL, fail, type Given, invalid } from '../../shared/parameters.js';
+import { repeated, POOL, type Given, invalid } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 
@@ -39,14 +39,12 @@ const TLS = {
 } as const;
 const PROXIES = { '--trusted-proxy <CIDR>': repeated('believe X-Forwarded-For and X-Forwarded-Proto from these addresses') } as const;
 
-const HELP = {
+export const s3 = noun('s3', 'turn the S3 API of a pool on or off', {
   help: `
 Example:
   ostraka s3 enable photos
   ostraka key create photos backup`,
-};
-
-export const s3 = noun('s3', 'turn the S3 API of a pool on or off', HELP, [
+}).of([
   command('enable', "serve a pool's buckets over the S3 API, now and at every later start", {
     takes: {
       ...POOL,
@@ -70,7 +68,8 @@ anonymous requests keeps its proportion to the total unless you give it.
 
 ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).join('\n')}`,
     examples: ['photos', 'photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key', 'photos --limit key-rate=500 --trusted-proxy 127.0.0.1'],
-    async run({ context, output, pool }, { domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy, ...given }) {
+  }).action(
+    async ({ context, output, pool }, { domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy, ...given }) => {
       const settings: S3Settings = {
         ...listeningOf(given),
         ...(domain !== undefined && { domain: parseDomain(domain) }),
@@ -86,93 +85,80 @@ ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).jo
       if (typeof report?.endpoint === 'string') output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
       else output.paragraph(`S3 is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
     },
-  }),
-  command('disable', 'stop serving S3; buckets, keys and files are kept', {
-    takes: POOL,
-    examples: ['photos'],
-    async run({ context, output, pool }) {
-      await configureS3(context, undefined);
-      output.line(`S3 is disabled for pool "${pool}".`);
-      output.result({ pool, enabled: false });
-    },
+  ),
+  command('disable', 'stop serving S3; buckets, keys and files are kept', { takes: POOL }).action(async ({ context, output, pool }) => {
+    await configureS3(context, undefined);
+    output.line(`S3 is disabled for pool "${pool}".`);
+    output.result({ pool, enabled: false });
   }),
 ]);
 
-export const webConsole = noun(
-  'console',
-  "serve a pool's web console, metrics and health check",
-  { examples: ['enable photos', 'login photos'] },
-  [
-    command('enable', 'serve the console, now and at every later start', {
-      takes: {
-        ...POOL,
-        '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_CONSOLE_LISTEN },
-        ...TLS,
-        '--domain <NAME>': repeated('accept this host name besides addresses and localhost'),
-        ...PROXIES,
-      },
-      help: `
+export const webConsole = noun('console', "serve a pool's web console, metrics and health check", {
+  examples: ['enable photos', 'login photos'],
+}).of([
+  command('enable', 'serve the console, now and at every later start', {
+    takes: {
+      ...POOL,
+      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_CONSOLE_LISTEN },
+      ...TLS,
+      '--domain <NAME>': repeated('accept this host name besides addresses and localhost'),
+      ...PROXIES,
+    },
+    help: `
 The pool's daemon serves the console, /metrics and /healthz at once, and at
 every later "ostraka mount" or "ostraka serve". Each call replaces all earlier
 options. A change of them ends all sessions.`,
-      examples: ['photos', 'photos --listen :443 --cert nas.crt --key nas.key'],
-      async run({ context, folders, output, pool }, { domain, trustedProxy, ...given }) {
-        const metricsTokenSha256 = (await readDefinition(folders, pool)).console?.metricsTokenSha256;
-        const settings: ConsoleSettings = {
-          ...listeningOf(given),
-          ...(domain && { domains: domain.map(parseDomain) }),
-          ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
-          ...(metricsTokenSha256 !== undefined && { metricsTokenSha256 }),
-        };
-        await checkCertificate(settings);
-        const report = await configureConsole(context, settings);
-        reportEnabled(context, settings, report, 'read files and keys, and take over a session');
-        if (typeof report?.url === 'string') {
-          output.line(`Pool "${pool}" serves its console at ${report.url}`);
-          output.line(`Sign in with the link from "ostraka console login ${pool}".`);
-        } else output.paragraph(`The console is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
-      },
-    }),
-    command('disable', 'stop serving the console, and revoke the token for /metrics', {
-      takes: POOL,
-      examples: ['photos'],
-      async run({ context, output, pool }) {
-        await configureConsole(context, undefined);
-        output.line(`The console is disabled for pool "${pool}".`);
-        output.result({ pool, enabled: false });
-      },
-    }),
-    remoteCommand('login', 'print a link that signs you in as the operator', {
-      takes: POOL,
-      help: `
+    examples: ['photos', 'photos --listen :443 --cert nas.crt --key nas.key'],
+  }).action(async ({ context, folders, output, pool }, { domain, trustedProxy, ...given }) => {
+    const metricsTokenSha256 = (await readDefinition(folders, pool)).console?.metricsTokenSha256;
+    const settings: ConsoleSettings = {
+      ...listeningOf(given),
+      ...(domain && { domains: domain.map(parseDomain) }),
+      ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
+      ...(metricsTokenSha256 !== undefined && { metricsTokenSha256 }),
+    };
+    await checkCertificate(settings);
+    const report = await configureConsole(context, settings);
+    reportEnabled(context, settings, report, 'read files and keys, and take over a session');
+    if (typeof report?.url === 'string') {
+      output.line(`Pool "${pool}" serves its console at ${report.url}`);
+      output.line(`Sign in with the link from "ostraka console login ${pool}".`);
+    } else output.paragraph(`The console is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
+  }),
+  command('disable', 'stop serving the console, and revoke the token for /metrics', { takes: POOL }).action(
+    async ({ context, output, pool }) => {
+      await configureConsole(context, undefined);
+      output.line(`The console is disabled for pool "${pool}".`);
+      output.result({ pool, enabled: false });
+    },
+  ),
+  remoteCommand('login', 'print a link that signs you in as the operator', {
+    takes: POOL,
+    help: `
 The link works once, within ${LINK_SECONDS / 60} minutes. Its session can read and change every
 file, and manage disks and users. S3 users sign in with their keys instead.`,
-      examples: ['photos'],
-      async run({ context, output, pool }) {
-        const report =
-          (await askDaemon(context, pool, { verb: 'console-login' })) ??
-          fail('ENOTCONN', `pool "${pool}" is not running`, `Run "ostraka mount" or "ostraka serve ${pool}".`);
-        output.line(report.url);
-        output.result({ pool, ...report });
-      },
-    }),
-    command('token', 'print a new bearer token for /metrics', {
-      takes: POOL,
-      help: `
+  }).action(async ({ context, output, pool }) => {
+    const report =
+      (await askDaemon(context, pool, { verb: 'console-login' })) ??
+      refuse('ENOTCONN', `pool "${pool}" is not running`, `Run "ostraka mount" or "ostraka serve ${pool}".`);
+    output.line(report.url);
+    output.result({ pool, ...report });
+  }),
+  command('token', 'print a new bearer token for /metrics', {
+    takes: POOL,
+    help: `
 Prometheus needs the token unless it connects over the loopback interface. A
 new token replaces the previous one, and is shown only once.`,
-      examples: ['photos > /etc/prometheus/ostraka.token'],
-      async run({ context, folders, output, pool }) {
-        const settings = (await readDefinition(folders, pool)).console;
-        if (settings === undefined) fail('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
-        const token = newSecret(systemRandom);
-        await configureConsole(context, { ...settings, metricsTokenSha256: digestOf(token) });
-        output.line(token);
-        output.result({ pool, token });
-      },
-    }),
-  ],
-);
+    examples: ['photos > /etc/prometheus/ostraka.token'],
+  }).action(async ({ context, folders, output, pool }) => {
+    const settings = (await readDefinition(folders, pool)).console;
+    if (settings === undefined) refuse('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
+    const token = newSecret(systemRandom);
+    await configureConsole(context, { ...settings, metricsTokenSha256: digestOf(token) });
+    output.line(token);
+    output.result({ pool, token });
+  }),
+]);
 
 /** @param risk what others can do to a server without TLS */
 function reportEnabled({ output, pool }: Session, settings: Listening, report: object | null, risk: string): void {
@@ -216,7 +202,7 @@ async function configure<R extends ControlRequest<'s3' | 'console'>>(
 /** @throws OperatingError EINVAL */
 export function listeningOf({ listen, cert, key }: Given<typeof TLS> & { readonly listen: string }): Listening {
   if ((cert === undefined) !== (key === undefined))
-    throw new OperatingError('EINVAL', '--cert and --key must be given together', { hint: 'If one file holds both, give it twice.' });
+    refuse('EINVAL', '--cert and --key must be given together', 'If one file holds both, give it twice.');
   return { ...parseListen(listen), ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }) };
 }
 

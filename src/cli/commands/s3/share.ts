@@ -7,7 +7,7 @@ import type { Client } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { PRESIGNED_SECONDS_MAX } from '../../../frontend/s3/protocol/limits.js';
 import { remoteCommand } from '../../shared/command.js';
-import { parseSeconds, invalid, fail } from '../../shared/parameters.js';
+import { parseSeconds, invalid } from '../../shared/parameters.js';
 import { ON_POOL, withPath } from '../../shared/path-on-pool.js';
 import { formatTime } from '../../shared/values.js';
 
@@ -29,28 +29,27 @@ revokes it. Only the URL goes to standard output.`,
     '/srv/photos/albums/2031.zip --endpoint https://s3.example.com',
     's3://albums/2031.zip --pool photos --user links',
   ],
-  async run({ context, output, read, usage }, { pool: named, file, expires: seconds, user, accessKey, endpoint }) {
-    if (endpoint?.includes('@')) usage("option '--endpoint <URL>' takes no user name or password");
-    const sign = (client: Client, place: ObjectPlace): Promise<ShareReport> =>
-      client.request({ verb: 'share', ...place, seconds, user, accessKey, endpoint });
-    const [, bucket, key = ''] = /^s3:\/\/([^/]*)\/?(.*)$/s.exec(file) ?? [];
-    if (bucket !== undefined && named === undefined) usage("s3://BUCKET/KEY needs the argument POOL or option '--pool <NAME>'");
-    const local = named === undefined ? await regularFile(file) : undefined;
-    const shared =
-      bucket !== undefined
-        ? { pool: named, ...(await read((client) => sign(client, { bucket, key }))) }
-        : await withPath(context, named, local ? dirname(local.path) : file, 'share', async ({ client, pool, place }) => {
-            client.path = local?.path;
-            const inDirectory = local && { name: basename(local.path), file: local.ino };
-            return { pool, ...(await sign(client, await client.request({ verb: 'share-locate', ...place, ...inDirectory }))) };
-          });
-    output.result(shared);
-    output.line(shared.url);
-    output.warnings(shared.warnings);
-    output.note(`The URL expires at ${formatTime(shared.expires_at)}, and is signed by user "${shared.user}".`);
-    output.note('To revoke it earlier, rename the file, or disable the key for all of its clients:');
-    output.note(`  ostraka key disable ${shared.pool} ${shared.access_key}`);
-  },
+}).action(async ({ context, output, read, usage }, { pool: named, file, expires: seconds, user, accessKey, endpoint }) => {
+  if (endpoint?.includes('@')) usage("option '--endpoint <URL>' takes no user name or password");
+  const sign = (client: Client, place: ObjectPlace): Promise<ShareReport> =>
+    client.request({ verb: 'share', ...place, seconds, user, accessKey, endpoint });
+  const [, bucket, key = ''] = /^s3:\/\/([^/]*)\/?(.*)$/s.exec(file) ?? [];
+  if (bucket !== undefined && named === undefined) usage("s3://BUCKET/KEY needs the argument POOL or option '--pool <NAME>'");
+  const local = named === undefined ? await regularFile(file) : undefined;
+  const shared =
+    bucket !== undefined
+      ? { pool: named, ...(await read((client) => sign(client, { bucket, key }))) }
+      : await withPath(context, named, local ? dirname(local.path) : file, 'share', async ({ client, pool, place }) => {
+          client.path = local?.path;
+          const inDirectory = local && { name: basename(local.path), file: local.ino };
+          return { pool, ...(await sign(client, await client.request({ verb: 'share-locate', ...place, ...inDirectory }))) };
+        });
+  output.result(shared);
+  output.line(shared.url);
+  output.warnings(shared.warnings);
+  output.note(`The URL expires at ${formatTime(shared.expires_at)}, and is signed by user "${shared.user}".`);
+  output.note('To revoke it earlier, rename the file, or disable the key for all of its clients:');
+  output.note(`  ostraka key disable ${shared.pool} ${shared.access_key}`);
 });
 
 function parseLifetime(text: string, option: string): number {
@@ -63,6 +62,6 @@ async function regularFile(file: string): Promise<{ readonly path: string; reado
   const [path, found] = await Promise.all([realpath(file), stat(file)]).catch((error: unknown) => {
     throw asOperatingError(error, { path: file });
   });
-  if (found.isDirectory()) fail('EINVAL', `${file} is a directory`, 'A URL gives one file. Share an archive of the directory.');
+  if (found.isDirectory()) refuse('EINVAL', `${file} is a directory`, 'A URL gives one file. Share an archive of the directory.');
   return found.isFile() ? { path, ino: found.ino } : refuse('EINVAL', `${file} is not a regular file`);
 }

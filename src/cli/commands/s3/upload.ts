@@ -8,24 +8,23 @@ import { parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/readable.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
-import { POOL, fail, invalid } from '../../shared/parameters.js';
+import { POOL, invalid } from '../../shared/parameters.js';
 import { nowSeconds, formatTime } from '../../shared/values.js';
 
-export const upload = noun('upload', 'list and abort unfinished multipart uploads', { examples: ['list photos'] }, [
+export const upload = noun('upload', 'list and abort unfinished multipart uploads', { examples: ['list photos'] }).of([
   remoteCommand('list', 'list the unfinished uploads of a bucket, or of all buckets', {
     takes: { ...POOL, '[BUCKET]': 'the bucket (default: all buckets)', '--prefix <PREFIX>': 'only the uploads whose keys begin with this' },
     help: `
 The parts of an unfinished upload take space and count in quotas, although no
 listing of objects shows them. The setting upload-expiry aborts idle uploads.`,
     examples: ['photos', 'photos backups --prefix db/'],
-    async run({ output, read }, { bucket: name, prefix = '' }) {
-      const uploads: UploadReport[] = [];
-      await read(async (client) => {
-        const buckets = name === undefined ? (await allPages(client, 'bucket-list')).map(({ bucket }) => bucket) : [name];
-        for (const bucket of buckets) for await (const each of uploadsOf(client, bucket, prefix)) uploads.push(each);
-      });
-      output.list(uploads, 'There are no unfinished uploads.', ['OBJECT', 'ID', 'SIZE', 'PARTS', 'USER', 'STARTED', 'LAST ACTIVE'], rowOf);
-    },
+  }).action(async ({ output, read }, { bucket: name, prefix = '' }) => {
+    const uploads: UploadReport[] = [];
+    await read(async (client) => {
+      const buckets = name === undefined ? (await allPages(client, 'bucket-list')).map(({ bucket }) => bucket) : [name];
+      for (const bucket of buckets) for await (const each of uploadsOf(client, bucket, prefix)) uploads.push(each);
+    });
+    output.list(uploads, 'There are no unfinished uploads.', ['OBJECT', 'ID', 'SIZE', 'PARTS', 'USER', 'STARTED', 'LAST ACTIVE'], rowOf);
   }),
   remoteCommand('abort', 'abort uploads and free their parts', {
     takes: {
@@ -40,29 +39,28 @@ listing of objects shows them. The setting upload-expiry aborts idle uploads.`,
 Give the id of one upload, --idle or --all. The parts are deleted, and a client
 that is still sending them has to start again.`,
     examples: ['photos backups --idle 2d', 'photos backups --prefix db/ --all'],
-    async run({ output, open }, { bucket, id: wanted, prefix = '', idle: idleMs, all }) {
-      if ([wanted, idleMs, all].filter((given) => given !== undefined).length !== 1)
-        refuse('EINVAL', 'give either the id of an upload, --idle or --all');
-      const aborted: UploadReport[] = [];
-      await open(async (client) => {
-        const idleSince = idleMs === undefined ? Infinity : nowSeconds() - Math.floor(idleMs / 1000);
-        for await (const { key, id, active_at: active } of uploadsOf(client, bucket, prefix)) {
-          if ((wanted ?? id) !== id || active > idleSince) continue;
-          try {
-            aborted.push(await client.request({ verb: 'upload-abort', bucket, key, id, idleMs }));
-            output.line(`Aborted the upload ${id} of ${bucket}/${key}.`);
-          } catch (error) {
-            // The client has ended or continued the upload since it was listed.
-            if (!isErrno(error, 'ENOENT') && !(idleMs !== undefined && isErrno(error, 'EBUSY'))) throw error;
-          }
+  }).action(async ({ output, open }, { bucket, id: wanted, prefix = '', idle: idleMs, all }) => {
+    if ([wanted, idleMs, all].filter((given) => given !== undefined).length !== 1)
+      refuse('EINVAL', 'give either the id of an upload, --idle or --all');
+    const aborted: UploadReport[] = [];
+    await open(async (client) => {
+      const idleSince = idleMs === undefined ? Infinity : nowSeconds() - Math.floor(idleMs / 1000);
+      for await (const { key, id, active_at: active } of uploadsOf(client, bucket, prefix)) {
+        if ((wanted ?? id) !== id || active > idleSince) continue;
+        try {
+          aborted.push(await client.request({ verb: 'upload-abort', bucket, key, id, idleMs }));
+          output.line(`Aborted the upload ${id} of ${bucket}/${key}.`);
+        } catch (error) {
+          // The client has ended or continued the upload since it was listed.
+          if (!isErrno(error, 'ENOENT') && !(idleMs !== undefined && isErrno(error, 'EBUSY'))) throw error;
         }
-      });
-      if (wanted !== undefined && aborted.length === 0)
-        fail('ENOENT', `the bucket "${bucket}" has no upload "${wanted}"`, '"ostraka upload list" shows the ids.');
-      const bytes = aborted.reduce((sum, each) => sum + each.bytes, 0);
-      output.result(aborted);
-      output.line(`Done: ${plural(aborted.length, 'upload')} aborted, with ${formatBytes(bytes)} in parts.`);
-    },
+      }
+    });
+    if (wanted !== undefined && aborted.length === 0)
+      refuse('ENOENT', `the bucket "${bucket}" has no upload "${wanted}"`, '"ostraka upload list" shows the ids.');
+    const bytes = aborted.reduce((sum, each) => sum + each.bytes, 0);
+    output.result(aborted);
+    output.line(`Done: ${plural(aborted.length, 'upload')} aborted, with ${formatBytes(bytes)} in parts.`);
   }),
 ]);
 

@@ -5,12 +5,11 @@ import { basename, dirname, join } from 'node:path';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
 import type { Client } from '../../../admin/operations.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { ROOT_INO } from '../../../index/schema/inode-row.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { fail } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { formatTime, present, formatSize } from '../../shared/values.js';
 
@@ -31,40 +30,37 @@ it are listed. A restored version becomes a new version, so nothing is lost.`,
     '/srv/photos/docs/plan.odt --restore 00000000000004d2',
     '/srv/photos/docs/plan.odt --restore null --to ~/old.odt',
   ],
-  async run({ context, output, usage }, { pool: named, file, restore, to, delete: removed, bypassGovernance = false }) {
-    if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
-    if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
-    const local = named === undefined ? await splitPath(file) : undefined;
-    const verb = removed !== undefined ? 'version-delete' : restore !== undefined && to === undefined ? 'version-restore' : 'version-list';
-    await withPath(context, named, local?.directory ?? file, verb, async ({ client, pool, place: { ino = ROOT_INO }, path }) => {
-      const rest = local?.rest ?? path.slice(1);
-      const place = await client.request({ verb: 'version-locate', ino, rest });
-      const subject = { file, pool, ...place };
-      if (restore !== undefined && to !== undefined) {
-        const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
-        output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
-        output.result({ ...subject, restored: restore, to: copy });
-      } else if (restore !== undefined) {
-        const version = await client.request({ verb: 'version-restore', ...place, id: restore });
-        output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
-        output.result({ ...subject, restored: restore, version });
-      } else if (removed !== undefined) {
-        await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
-        output.line(`Deleted version ${removed} of ${file}.`);
-        output.result({ ...subject, deleted: removed });
-      } else {
-        const all = await versionsAt(client, place);
-        if (all.length === 0 && (local?.rest ?? place.key) !== '')
-          fail(
-            'ENOENT',
-            `${file} has no versions in the bucket "${place.bucket}"`,
-            'Give its directory to list the versions of all files there.',
-          );
-        output.result({ ...subject, versions: all });
-        print(output, place.key, all);
-      }
-    });
-  },
+}).action(async ({ context, output, usage }, { pool: named, file, restore, to, delete: removed, bypassGovernance = false }) => {
+  if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
+  if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
+  const local = named === undefined ? await splitPath(file) : undefined;
+  const verb = removed !== undefined ? 'version-delete' : restore !== undefined && to === undefined ? 'version-restore' : 'version-list';
+  await withPath(context, named, local?.directory ?? file, verb, async ({ client, pool, place: { ino = ROOT_INO }, path }) => {
+    const rest = local?.rest ?? path.slice(1);
+    const place = await client.request({ verb: 'version-locate', ino, rest });
+    const subject = { file, pool, ...place };
+    if (restore !== undefined && to !== undefined) {
+      const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
+      output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
+      output.result({ ...subject, restored: restore, to: copy });
+    } else if (restore !== undefined) {
+      const version = await client.request({ verb: 'version-restore', ...place, id: restore });
+      output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
+      output.result({ ...subject, restored: restore, version });
+    } else if (removed !== undefined) {
+      await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
+      output.line(`Deleted version ${removed} of ${file}.`);
+      output.result({ ...subject, deleted: removed });
+    } else {
+      const all = await versionsAt(client, place);
+      if (all.length === 0 && (local?.rest ?? place.key) !== '')
+        throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
+          hint: 'Give its directory to list the versions of all files there.',
+        });
+      output.result({ ...subject, versions: all });
+      print(output, place.key, all);
+    }
+  });
 });
 
 type VersionName = ObjectPlace & { readonly id: string };
@@ -151,7 +147,7 @@ async function fill(output: Output, target: FileHandle, first: VersionPiece, rea
   const { size, etag, modified } = first;
   for (let at = 0; at < size;) {
     const piece = at === 0 ? first : await read(at);
-    if (piece.etag !== etag || piece.size !== size) throw new OperatingError('ESTALE', 'the file changed while it was copied');
+    if (piece.etag !== etag || piece.size !== size) refuse('ESTALE', 'the file changed while it was copied');
     const data = Buffer.from(piece.data, 'base64');
     // Leaving out the zeros keeps a sparse file sparse.
     if (!data.some((byte) => byte !== 0)) at += data.length;
