@@ -1093,6 +1093,7 @@ export interface Operations {
       };
       /** For a file: whether it awaits conversion. For a directory: whether anything in the pool does. */
       converting: boolean;
+      is_directory?: boolean;
       /** Some change of class has not reached all of its files yet. */
       applying: boolean;
       /** The inodes that changes of class have visited since the pool was opened. */
@@ -1119,6 +1120,7 @@ export interface Operations {
       };
       /** For a file: whether it awaits conversion. For a directory: whether anything in the pool does. */
       converting: boolean;
+      is_directory?: boolean;
       /** Some change of class has not reached all of its files yet. */
       applying: boolean;
       /** The inodes that changes of class have visited since the pool was opened. */
@@ -2166,12 +2168,15 @@ export interface Operations {
       warnings: ReadonlyArray<string>;
     };
   };
-  /** Find the bucket and key of the inode `file`, which is called `name` in the directory `ino`. */
+  /** Find the bucket and key of a path, or of the inode `file`, which is called `name` in the directory `ino`. */
   'share-locate': {
     request: {
-      ino: number;
-      name: string;
-      file: number;
+      /** A path from the root of the pool. Symbolic links are not followed. */
+      path?: string;
+      /** An inode number, in place of `path`. */
+      ino?: number;
+      name?: string;
+      file?: number;
     };
     answer: {
       bucket: string;
