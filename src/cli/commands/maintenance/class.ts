@@ -17,7 +17,7 @@ import { noun, remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
-import { printClassTable, classFields } from '../../shared/reports.js';
+import { printClassTable, classFields } from '../reports.js';
 import { lastRunText, refuseFailed, requestJob, watchJob, RATE, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
 
 /** How often to poll while the daemon applies a class to a tree. */

@@ -17,7 +17,7 @@ import type { Output } from '../../shared/output.js';
 import { POOL, unless } from '../../shared/parameters.js';
 import { serverPath } from '../../shared/path-on-pool.js';
 import { ticking } from '../../shared/progress.js';
-import { diskCells } from '../../shared/reports.js';
+import { diskCells } from '../reports.js';
 import { formatSize, formatLevel, present } from '../../shared/values.js';
 import { requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';

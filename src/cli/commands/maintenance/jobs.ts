@@ -16,7 +16,7 @@ import type { Context } from '../../shared/context.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
-import { countText } from '../../shared/reports.js';
+import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
 import { RATE, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';

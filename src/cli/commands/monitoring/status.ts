@@ -15,7 +15,7 @@ import { remoteCommand } from '../../shared/command.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord, allPools, statusOf } from '../../shared/health.js';
 import type { Output, Labelled } from '../../shared/output.js';
-import { uploadsText, classFields, printClassTable, diskCells, scheduleText, countText } from '../../shared/reports.js';
+import { uploadsText, classFields, printClassTable, diskCells, scheduleText, countText } from '../reports.js';
 import { formatSize, formatLevel, present, formatSince } from '../../shared/values.js';
 import { describeJob, lastRunText } from '../../shared/watch-job.js';
 

@@ -21,7 +21,7 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { parseUntil, invalid } from '../../shared/parameters.js';
 import { lastMountpoint, inPool } from '../../shared/path-on-pool.js';
-import { scheduleText } from '../../shared/reports.js';
+import { scheduleText } from '../reports.js';
 import { formatTime, present } from '../../shared/values.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */

@@ -16,7 +16,7 @@ import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { POOL, parseOwnerId, invalid, type Given } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
-import { uploadsText } from '../../shared/reports.js';
+import { uploadsText } from '../reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
 import { readDocument } from './document.js';
 

@@ -6,8 +6,8 @@ import type { ClassReport, Survival } from '../../monitoring/api/class-report.js
 import type { UploadsSummary } from '../../monitoring/api/server-report.js';
 import type { StatusReport, DiskReport } from '../../monitoring/api/status-report.js';
 import { activePeriods, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
-import type { Output, Labelled } from './output.js';
-import { formatSize, formatTime, formatSince, present } from './values.js';
+import type { Output, Labelled } from '../shared/output.js';
+import { formatSize, formatTime, formatSince, present } from '../shared/values.js';
 
 function survivalText({ survives, survives_now: now }: Survival): string {
   return now === survives ? plural(survives, 'lost disk') : `${plural(now, 'more lost disk')} now, ${survives} when healthy`;
