@@ -8,19 +8,19 @@ import { basename, isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../base/async/clock.js';
 import { Mutex } from '../base/async/mutex.js';
+import { integer, uuid } from '../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { POOL_DISKS_MAX } from '../base/limits.js';
-import { integer, uuid } from '../base/data/schemas.js';
-import type { Membership } from '../disk/identity/membership.js';
 import { openNativeDirectory, type NativeDirectory } from '../disk/device/native-disk.js';
+import { isStoreAddress } from '../disk/identity/disk-opener.js';
+import type { Membership } from '../disk/identity/membership.js';
+import { isValidStoreAddress } from '../disk/s3/address.js';
 import { clusterSettingsSchema } from './cluster-settings.js';
 import { consoleSettingsSchema, type ConsoleSettings } from './console-settings.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
 import { readJsonFile, type JsonFile } from './json-file.js';
 import { s3SettingsSchema, type S3Settings } from './s3-settings.js';
 import { settingsSchema } from './settings.js';
-import { isStoreAddress } from '../disk/identity/disk-opener.js';
-import { isValidStoreAddress } from '../disk/s3/address.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
 
@@ -284,4 +284,9 @@ async function takeLock(folder: NativeDirectory): Promise<void> {
           hint: 'Try again in a moment.',
         });
     }
+}
+
+/** Returns the directories or addresses of the members that hold data. */
+export function dataPlaces(members: readonly { readonly role: string; readonly directory: string }[]): string[] {
+  return members.flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
 }

@@ -5,29 +5,23 @@ import { type Call, isChange, ACCESS } from '../admin/api/operation.js';
 import type { OperationTable } from '../admin/api/table.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { isErrno, OperatingError } from '../base/errors.js';
-import type { Log } from '../base/log.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
-import { ownUid, type Folders } from '../config/folders.js';
-import { readDefinition, storeConsoleSettings, type PoolDefinition } from '../config/pool-definition.js';
+import { ownUid } from '../config/folders.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
 import type { Actor } from '../frontend/console/api/route.js';
 import type { ConsoleBackend, ConsoleServer } from '../frontend/console/api/server.js';
-import { type S3Report, type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
+import type { S3Report } from '../monitoring/api/server-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { AuditLog } from '../monitoring/audit/audit-log.js';
 import type { Caller } from '../monitoring/audit/caller.js';
-import { hostNamesOf, loginUrl, runningConsole } from '../node/console-addresses.js';
+import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf } from '../node/console-runner.js';
 import type { PartitionFront } from '../node/partition/front.js';
 import type { Pool } from '../pool/pool.js';
-import { ServerRunner } from '../process/server-runner.js';
 import { Readiness } from './readiness.js';
 
-export interface ConsoleServiceOptions {
-  readonly folders: Folders;
-  readonly definition: PoolDefinition;
+export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
   readonly pool: Pool;
   readonly encrypted: boolean;
-  readonly log: Log;
   readonly audit: AuditLog;
   readonly s3: { readonly report: S3Report | null };
   readonly status: () => Promise<StatusReport>;
@@ -43,36 +37,20 @@ const BEHIND_NODES: ConsoleSettings = { host: '127.0.0.1', port: 0 };
 
 const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid() });
 
-export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer> {
+export class ConsoleService extends ConsoleRunner<ConsoleServer> {
   readonly #options: ConsoleServiceOptions;
   readonly #readiness: Readiness;
 
   constructor(options: ConsoleServiceOptions) {
-    const { folders, definition, log } = options;
-    const ofCluster = definition.cluster && { console: definition.cluster.partition === 0 ? BEHIND_NODES : undefined };
-    super({
-      name: 'the console',
-      verb: 'console',
-      log,
-      settings: (ofCluster ?? definition).console,
-      read: async () => (ofCluster ?? (await readDefinition(folders, definition.name))).console,
-      store: (settings) => storeConsoleSettings(folders, definition.name, settings),
-      listen: (settings) => this.#listen(settings),
-      fixedPart: (settings) => ({ ...settings, metricsTokenSha256: undefined }),
-    });
+    const { cluster } = options.definition;
+    super(options, (settings) => this.#listen(settings), cluster && { console: cluster.partition === 0 ? BEHIND_NODES : undefined });
     this.#options = options;
     this.#readiness = new Readiness(options.status, systemClock);
   }
 
-  get report(): ConsoleReport | null {
-    return consoleReport(this.settings, this.server?.url, this.failure?.message);
-  }
-
   /** @throws OperatingError ENOTCONN */
-  login({ uid, user, sudoUser }: Caller): LoginReport {
-    const { settings, server } = runningConsole(this, this.#options.definition.name);
-    const { secret, expiresSeconds } = server.createLink({ uid, user, sudoUser });
-    return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };
+  login({ uid, user, sudoUser }: Caller): Promise<LoginReport> {
+    return this.link(async (server) => server.createLink({ uid, user, sudoUser }));
   }
 
   async #listen(settings: ConsoleSettings): Promise<ConsoleServer> {

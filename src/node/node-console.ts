@@ -4,60 +4,36 @@
  */
 import type { LoginReport } from '../admin/api/host.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import type { Log } from '../base/log.js';
 import { NO_LEADER_MS } from '../cluster/peers/limits.js';
 import type { Peers } from '../cluster/peers/peers.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
-import type { Folders } from '../config/folders.js';
-import { readDefinition, storeConsoleSettings, type PoolDefinition } from '../config/pool-definition.js';
 import type { S3Server } from '../frontend/s3/api/server.js';
-import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
-import { ServerRunner } from '../process/server-runner.js';
-import { hostNamesOf, loginUrl, runningConsole } from './console-addresses.js';
+import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf } from './console-runner.js';
 
-export interface NodeConsoleOptions extends Pick<RouterOptions, 'buckets'> {
-  readonly folders: Folders;
-  readonly definition: PoolDefinition;
+export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOptions, 'buckets'> {
   readonly self: string;
   readonly view: WatchedCluster;
   readonly peers: Peers;
   /** Returns false if the node is stopping, or its S3 router has failed. */
   readonly routes: () => boolean;
-  readonly log: Log;
 }
 
-export class NodeConsole extends ServerRunner<ConsoleSettings, S3Server> {
+export class NodeConsole extends ConsoleRunner<S3Server> {
   readonly #options: NodeConsoleOptions;
   /** When a health check first found that no partition has a leader. */
   #leaderlessMs: number | undefined;
 
   constructor(options: NodeConsoleOptions) {
-    const { folders, definition, log } = options;
-    super({
-      name: 'the console',
-      verb: 'console',
-      log,
-      settings: definition.console,
-      read: async () => (await readDefinition(folders, definition.name)).console,
-      store: (settings) => storeConsoleSettings(folders, definition.name, settings),
-      listen: (settings) => this.#listen(settings),
-      fixedPart: (settings) => ({ ...settings, metricsTokenSha256: undefined }),
-    });
+    super(options, (settings) => this.#listen(settings));
     this.#options = options;
   }
 
-  get report(): ConsoleReport | null {
-    return consoleReport(this.settings, this.server?.url, this.failure?.message);
-  }
-
-  /** Returns a link that leads to this node. @param create asks the leader for one @throws OperatingError ENOTCONN */
-  async login(create: () => Promise<LoginReport>): Promise<LoginReport> {
-    const { settings, server } = runningConsole(this, this.#options.definition.name);
-    const link = await create();
-    return { ...link, url: loginUrl(settings, server.url, link.url.replace(/^.*#login=/, '')) };
+  /** @param create asks the leader for a link @throws OperatingError ENOTCONN */
+  login(create: () => Promise<LoginReport>): Promise<LoginReport> {
+    return this.link(() => create().then(({ url, expires_at }) => ({ secret: url.replace(/^.*#login=/, ''), expiresSeconds: expires_at })));
   }
 
   /** A partition without a leader affects all nodes alike, so a load balancer should keep using them for the other partitions. */

@@ -20,7 +20,6 @@ import { s3ReportSchema, consoleReportSchema, uploadsSummarySchema } from './ser
  * its mount behind, which the next mount removes. served: `ostraka serve` runs the pool without a mount.
  */
 export const poolStateSchema = v.picklist(['mounted', 'served', 'read-only', 'unmounted', 'dead']);
-export type PoolState = Infer<typeof poolStateSchema>;
 
 /**
  * good: the pool is open and no problem was found. degraded: redundancy is reduced, or a fault needs attention.

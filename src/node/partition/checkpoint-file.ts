@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { OperatingError } from '../../base/errors.js';
 import { readCheckpoint } from '../../cluster/log/checkpoint-objects.js';
 import type { Checkpoint } from '../../cluster/log/layout.js';
-import { connectS3 } from '../../disk/s3/connect.js';
 import { ensureFolder, type Folders } from '../../config/folders.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
+import { type PoolDefinition, dataPlaces } from '../../config/pool-definition.js';
+import { connectS3 } from '../../disk/s3/connect.js';
 import { writeFileDurably } from '../../pool/jobs/backup-job.js';
 import { surveyPartition } from './survey-stores.js';
 
@@ -20,7 +20,7 @@ export async function withCheckpointFile(
   name: string,
   use: (path: string) => Promise<void>,
 ): Promise<void> {
-  const addresses = definition.members.flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
+  const addresses = dataPlaces(definition.members);
   const { checkpoints } = await surveyPartition(connectS3, addresses);
   const checkpoint = checkpoints.find((each) => each.name === name);
   if (checkpoint === undefined)

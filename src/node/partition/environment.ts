@@ -8,12 +8,13 @@ import { openEtcdLog, type FullEtcdHandler } from '../../cluster/log/etcd-log.js
 import { fencedStores, responsiveStores } from '../../cluster/log/guarded-stores.js';
 import { HighWaterMarks } from '../../cluster/log/high-water-marks.js';
 import { LOGS_BYTES_MAX } from '../../cluster/log/limits.js';
+import { dataPlaces } from '../../config/pool-definition.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
 import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
 import { objectOpener } from '../../disk/object/object-opener.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
 import { nativeEnvironment, type PoolEnvironment } from '../../pool/environment.js';
+import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
 import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
 import { readPartition, withWitness } from './read-partition.js';
 
@@ -49,7 +50,7 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   if (membership.poolId !== poolId) throw new OperatingError('ENOENT', `etcd holds another pool as partition ${partition} of "${name}"`);
   const { clock, random, chunkCodec, replicas, owner, changeDefinition } = nativeEnvironment(folders, definition, log, { keys });
   // The definition may still name stores that have left.
-  const stores = [...membership.members, ...definition.members].flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
+  const stores = dataPlaces([...membership.members, ...definition.members]);
   const addresses = [...new Set(stores)];
   const active = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed').length;
   const spare = addresses.length - Math.max(1, active - membership.m);

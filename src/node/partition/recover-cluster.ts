@@ -18,9 +18,9 @@ import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';
 import { BucketMap } from '../../cluster/partitions/bucket-map.js';
 import { createConfig } from '../../cluster/registry/changes.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
-import { connectS3 } from '../../disk/s3/connect.js';
 import type { Folders } from '../../config/folders.js';
-import { findDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { findDefinition, type PoolDefinition, dataPlaces } from '../../config/pool-definition.js';
+import { connectS3 } from '../../disk/s3/connect.js';
 import type { RecoveryOptions } from '../../pool/offline/recover-pool.js';
 import { partitionAddress, unpublished } from './create-partition.js';
 import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery, type RolledBackLog } from './index-source.js';
@@ -66,7 +66,7 @@ async function survey(
   partition: number,
 ): Promise<SurveyedPartition> {
   const known = await findDefinition(folders, partitionName(name, partition));
-  const defined = known?.cluster === undefined ? [] : known.members.filter(({ role }) => role === 'data').map(({ directory }) => directory);
+  const defined = known?.cluster === undefined ? [] : dataPlaces(known.members);
   const found = await surveyPartition(connect, [...defined, ...disks.map((address) => partitionAddress(address, partition, 1))]);
   const { poolId, name: pool } = found.definition;
   if (found.place.cluster !== name || found.place.partition !== partition)

@@ -8,6 +8,7 @@ import { plural } from '../../base/plural.js';
 import { checkpointName } from '../../cluster/log/checkpoint-objects.js';
 import { acrossZones, storesNeeded, writeCheckpoint } from '../../cluster/log/checkpoint-writer.js';
 import { readLog } from '../../cluster/log/layout.js';
+import { dataPlaces } from '../../config/pool-definition.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import { pointText } from '../../quorum/api/point.js';
 import { ciphersOf, openPartitionReplica, type PartitionOnNode } from './follow.js';
@@ -27,7 +28,7 @@ export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal
   try {
     const { point } = replica;
     if (point === undefined || point.epoch === 0) return;
-    const addresses = definition.members.flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
+    const addresses = dataPlaces(definition.members);
     const { checkpoints, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
     const source = { kv, partition: place.partition, poolId: definition.poolId };
     const needed = storesNeeded(membership, givenUp ?? (await readLog(source).catch(ignoreFailure))?.head.missingStores);

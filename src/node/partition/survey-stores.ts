@@ -4,6 +4,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { listCheckpoints, readManifest, withStore, type ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { compareStored, type Checkpoint, type Manifest, type StoredPoint } from '../../cluster/log/layout.js';
 import { readMarks } from '../../cluster/log/mark-objects.js';
+import { dataPlaces } from '../../config/pool-definition.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { compareMemberships } from '../../disk/identity/membership.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
@@ -74,7 +75,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
     await Promise.all([...new Set(next)].map(survey));
     stores.sort((a, b) => compareMemberships(b.superblock.membership, a.superblock.membership));
     const named = stores[0]?.superblock.membership.members ?? [];
-    next = named.flatMap(({ role, directory }) => (role === 'data' && !asked.has(directory) ? [directory] : []));
+    next = dataPlaces(named).filter((address) => !asked.has(address));
   }
   for (const failure of failures.values()) if (failure.code === 'ENOTSUP') throw failure;
   const [newest] = stores;

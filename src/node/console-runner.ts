@@ -1,0 +1,71 @@
+/** What the console of a daemon and that of a node share: their settings, and the names and links under which they are reached. */
+import { hostname } from 'node:os';
+import type { LoginReport } from '../admin/api/host.js';
+import { OperatingError } from '../base/errors.js';
+import type { Log } from '../base/log.js';
+import type { ConsoleSettings } from '../config/console-settings.js';
+import type { Folders } from '../config/folders.js';
+import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../config/pool-definition.js';
+import type { S3Server } from '../frontend/s3/api/server.js';
+import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
+import { ServerRunner } from '../process/server-runner.js';
+
+/** Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on. */
+export function hostNamesOf({ host, domains = [] }: ConsoleSettings): string[] {
+  return [...domains, ...(host === '0.0.0.0' || host === '::' ? [hostname().toLowerCase()] : [])];
+}
+
+function loginUrl(settings: ConsoleSettings, serverUrl: string, secret: string): string {
+  const [host] = hostNamesOf(settings);
+  const origin = host === undefined ? serverUrl : serverUrl.replace(/\/\/.*:/, () => `//${host}:`);
+  // A browser does not send the fragment, so the secret reaches no proxy's log.
+  return `${origin}/#login=${secret}`;
+}
+
+export interface ConsoleRunnerOptions {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  readonly log: Log;
+}
+
+export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> extends ServerRunner<ConsoleSettings, Server> {
+  readonly #pool: string;
+
+  /** @param fixed holds the settings if they are not those of the pool's definition */
+  constructor(
+    { folders, definition, log }: ConsoleRunnerOptions,
+    listen: (settings: ConsoleSettings) => Promise<Server>,
+    fixed?: Pick<PoolDefinition, 'console'>,
+  ) {
+    super({
+      name: 'the console',
+      verb: 'console',
+      log,
+      settings: (fixed ?? definition).console,
+      read: async () => (fixed ?? (await readDefinition(folders, definition.name))).console,
+      store: (settings) => storeConsoleSettings(folders, definition.name, settings),
+      listen,
+      fixedPart: (settings) => ({ ...settings, metricsTokenSha256: undefined }),
+    });
+    this.#pool = definition.name;
+  }
+
+  get report(): ConsoleReport | null {
+    return consoleReport(this.settings, this.server?.url, this.failure?.message);
+  }
+
+  /** Returns a link that leads to this server. @throws OperatingError ENOTCONN unless the console runs */
+  protected async link(create: (server: Server) => Promise<{ secret: string; expiresSeconds: number }>): Promise<LoginReport> {
+    const [{ settings, server, failure }, pool] = [this, this.#pool];
+    if (settings === undefined)
+      throw new OperatingError('ENOTCONN', `the console of pool "${pool}" is not enabled`, {
+        hint: `Run "ostraka console enable ${pool}".`,
+      });
+    if (server === undefined)
+      throw new OperatingError('ENOTCONN', `the console is not running: ${failure?.message ?? 'the pool is neither mounted nor served'}`, {
+        hint: failure?.hint,
+      });
+    const { secret, expiresSeconds } = await create(server);
+    return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };
+  }
+}
