@@ -1,9 +1,11 @@
 /** Checks the answers of a real pool against the table's schemas, and against what the command prints. */
+import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';
 import * as v from 'valibot';
 import { must } from '../../../src/base/assert.js';
 import { operations } from '../../../src/admin/operations.js';
 import { lacking } from '../../support/place.js';
+import { until } from '../../support/pool.js';
 import { ApiRig, EVERYTHING } from './rig.js';
 import { changeDisks, tour, type Call } from './tour.js';
 
@@ -32,8 +34,18 @@ t.test('GET status answers what status --json prints', async (t) => {
   const MOVING = /^(\w+_bytes|free_inodes|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
   const steady = (status: unknown): unknown =>
     JSON.parse(JSON.stringify(status, (name, value: unknown) => (MOVING.test(name) ? typeof value : value)));
-  const printed = await rig.pool.json(['status', rig.pool.name]);
-  const { body } = await rig.send('status', token);
+  let before: unknown, printed: unknown, body: unknown;
+  // A conversion or an index backup may still be changing the status.
+  await until(
+    'the status is steady',
+    async () => {
+      before = (await rig.send('status', token)).body;
+      printed = await rig.pool.json(['status', rig.pool.name]);
+      ({ body } = await rig.send('status', token));
+      return isDeepStrictEqual(steady(before), steady(body));
+    },
+    120_000,
+  );
   t.strictSame(steady(body), steady(printed));
   t.match(JSON.stringify(body), /"kind":"scrub".*"bad_records":0.*"badRecords":0/, "it has a job's result under both names");
 });
