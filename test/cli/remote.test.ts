@@ -4,6 +4,7 @@ import { buildProgram, runCommand } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { remotePools } from '../../src/cli/shared/remote.js';
 import { foldersOf } from '../../src/config/folders.js';
+import type { StatusReport } from '../../src/monitoring/api/status-report.js';
 import { TestPool } from '../support/pool.js';
 import { disks, Place } from './place.js';
 
@@ -28,7 +29,7 @@ const json = async (text: Promise<string>): Promise<unknown> => JSON.parse(await
 await ostraka(place.env, ['init', name, ...disks(await place.folders('disk'))]);
 await there(`console enable ${name} --listen 127.0.0.1:0`);
 await pool.ostraka(['serve', name]);
-const url = (await pool.status()).console?.url ?? '';
+const url = (JSON.parse(await there(`status ${name} --json`)) as StatusReport).console?.url ?? '';
 const remote = (line: string): Promise<string> => here(`--endpoint ${url} ${line}`);
 const before = await place.content();
 

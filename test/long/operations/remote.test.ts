@@ -1,6 +1,7 @@
 /** Runs the commands that take several requests with `--endpoint`, and the commands on paths on a mounted and on a stopped pool. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
+import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { Place } from '../../cli/place.js';
 import { TestPool } from '../../support/pool.js';
 
@@ -10,7 +11,7 @@ await pool.init();
 await pool.ostraka(['console', 'enable', name, '--listen', '127.0.0.1:0']);
 await pool.ostraka(['s3', 'enable', name, '--listen', '127.0.0.1:0']);
 await pool.ostraka(['mount', name, pool.mountpoint]);
-const url = (await pool.status()).console?.url ?? '';
+const url = (JSON.parse((await pool.ostraka(['status', name, '--json'])).stdout) as StatusReport).console?.url ?? '';
 const place = await Place.create(t);
 const tokenWith = async (label: string, scope: string): Promise<string> =>
   (await pool.ostraka(['token', 'create', name, label, '--scope', scope])).stdout.trim();
