@@ -31,7 +31,7 @@ t.test('the answers are as the table declares them', async (t) => {
 });
 
 t.test('GET status answers what status --json prints', async (t) => {
-  const MOVING = /^(\w+_bytes|free_inodes|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
+  const MOVING = /^(\w+_bytes|free_inodes|counted_at|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
   const steady = (status: unknown): unknown =>
     JSON.parse(JSON.stringify(status, (name, value: unknown) => (MOVING.test(name) ? typeof value : value)));
   let before: unknown, printed: unknown, body: unknown;
