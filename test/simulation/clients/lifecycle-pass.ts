@@ -1,6 +1,6 @@
 /** Runs a pass of lifecycle rules for the S3 clients. */
 import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
-import type { Rule } from '../../../src/frontend/s3/lifecycle/configuration.js';
+import type { Configuration } from '../../../src/frontend/s3/lifecycle/configuration.js';
 import { passStep, START, type Action, type Cursor, type Step } from '../../../src/frontend/s3/lifecycle/pass.js';
 import type { World } from '../world/world.js';
 
@@ -14,7 +14,7 @@ const FAR_FUTURE_MS = Date.UTC(3000, 0);
 export async function applyRule(
   world: World,
   { store, bucket, prefix }: { readonly store: ObjectStore; readonly bucket: Bucket; readonly prefix: string },
-  rule: Partial<Rule>,
+  rule: Partial<Configuration['Rules'][number]>,
 ): Promise<Action[]> {
   const configuration = { Rules: [{ ID: 'rule', Status: 'Enabled' as const, Filter: { Prefix: prefix }, ...rule }] };
   const pass = { store, bucket, configuration, uploadExpiryDays: 0, nowMs: FAR_FUTURE_MS, dryRun: false };
