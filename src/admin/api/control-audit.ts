@@ -7,7 +7,7 @@ import { asOperatingError } from '../../base/errors.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { isValidStoreAddress } from '../../disk/s3/address.js';
 import type { Action, AdminLog } from '../../monitoring/audit/admin-log.js';
-import { ownCaller } from '../../monitoring/audit/caller.js';
+import { ownCaller, TOKEN_USER } from '../../monitoring/audit/caller.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';
 import { type Call, isChange } from './operation.js';
 
@@ -64,7 +64,9 @@ export class ControlAudit {
     const details: Record<string, unknown> = { path: caller.path };
     for (const name of named) if (fields[name] !== undefined) details[detailName(verb, name)] = detailValue(name, fields[name]);
     const showsMessage = Object.entries(fields).every(([name, value]) => named.includes(name) || !holdsText(value));
-    return { action: this.log.begin(caller, as?.(fields) ?? verb, details), answer, showsMessage };
+    // Even a read-only token could repeat such a request without end.
+    const isRequest = caller.user?.startsWith(TOKEN_USER) === true && !isChange(call) && call.operation.discloses !== true;
+    return { action: { ...this.log.begin(caller, as?.(fields) ?? verb, details), isRequest }, answer, showsMessage };
   }
 
   #take(connection: AbortSignal): Running | undefined {

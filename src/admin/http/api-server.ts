@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
+import { Semaphore } from '../../base/async/semaphore.js';
 import { OperatingError } from '../../base/errors.js';
 import { packageVersion } from '../../base/package-root.js';
 import { ownUid } from '../../config/folders.js';
@@ -16,10 +17,11 @@ import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { parseQuery } from '../../frontend/s3/protocol/target.js';
 import type { IndexStore } from '../../index/api/index-store.js';
+import { TOKEN_USER } from '../../monitoring/audit/caller.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';
 import { type Call, isChange, type Fields, type Asked } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
-import { GATHERED_ITEMS_MAX } from '../limits.js';
+import { GATHERED_ITEMS_MAX, API_REQUESTS_MAX } from '../limits.js';
 import { scopeRefusal, requestRefusal } from '../tokens/scope.js';
 import { readTokens, type Token } from '../tokens/token-store.js';
 import { openApiDocument, queryTypes } from './openapi.js';
@@ -36,12 +38,12 @@ export interface ApiOptions {
 /** The name under which the audit log records a refused request. */
 const REFUSED = 'AdminApi';
 
-/** The name of no S3 user has a colon. */
-const userOf = ({ name }: Token): string => `token:${name}`;
+const userOf = ({ name }: Token): string => TOKEN_USER + name;
 
 export class ApiServer {
   readonly #options: ApiOptions;
   readonly #connections: ControlConnections;
+  readonly #running = new Semaphore(API_REQUESTS_MAX);
   #document: Buffer | undefined;
 
   constructor(options: ApiOptions) {
@@ -86,7 +88,7 @@ export class ApiServer {
     const query = parseQuery(request.url.slice(path.length + 1));
     const parsed = table.parse({ ...(types === undefined ? await bodyFields(request, query) : queryFields(query, types)), verb: name });
     const refusal = requestRefusal(token, parsed);
-    return refusal === undefined ? this.#run(request, token, parsed) : deny(403, refusal);
+    return refusal === undefined ? this.#running.run(() => this.#run(request, token, parsed)) : deny(403, refusal);
   }
 
   async #run({ headers, client }: SiteRequest, token: Token, first: Asked): Promise<S3Response> {

@@ -32,6 +32,7 @@ const STATUS_OF: Readonly<Partial<Record<ErrnoName, number>>> = {
   EAGAIN: 503,
   EROFS: 503,
   ECONNRESET: 503,
+  ENOTCONN: 503,
   ENOSPC: 507,
   EDQUOT: 507,
 };

@@ -1,8 +1,8 @@
 /** Records administrative actions. The daemon and the commands that need no daemon both use it, and append to the same files. */
 import { Buffer } from 'node:buffer';
 import { limitWait, systemRandom, type Clock } from '../../base/async/clock.js';
-import { randomIdText } from '../../base/data/ids.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
+import { randomIdText } from '../../base/data/ids.js';
 import type { OperatingError } from '../../base/errors.js';
 import { printableJson } from '../../base/printable.js';
 import { snakeCase } from '../../base/values/snake-case.js';
@@ -23,6 +23,8 @@ export interface Action {
   readonly operation: string;
   /** The caller makes sure that these hold no secret. */
   readonly details: Record<string, unknown>;
+  /** It is recorded among the requests, so that its caller cannot displace administrative lines. */
+  readonly isRequest?: boolean;
 }
 
 export interface Failure {
@@ -38,6 +40,8 @@ export function beginAdminAction(clock: Clock, caller: Caller, operation: string
 
 export class AdminLog {
   readonly queue: LineQueue;
+  /** Takes the line of an action that counts as a request. */
+  addRequest: (text: string) => void = (text) => this.queue.add(text);
 
   /** @param failed is called when writes begin to fail */
   constructor(
@@ -55,11 +59,11 @@ export class AdminLog {
   }
 
   /** Resolves when the line is durable or dropped, or when the system disk has not answered in time. */
-  record({ id, startedMs, caller, operation, details }: Action, outcome: Result | Failure): Promise<void> {
+  record({ id, startedMs, caller, operation, details, isRequest = false }: Action, outcome: Result | Failure): Promise<void> {
     const failure = typeof outcome === 'string' ? undefined : outcome;
     const text = lineText({
       time: timeText(this.clock.now()),
-      kind: 'admin',
+      kind: isRequest ? 'authenticated' : 'admin',
       request_id: id,
       address: caller.address,
       user: bounded(caller.user, NAME_LENGTH_MAX),
@@ -73,7 +77,8 @@ export class AdminLog {
       duration_ms: Math.round(this.clock.monotonicMs() - startedMs),
       details: boundedDetails(details),
     });
-    this.queue.add(text);
+    if (isRequest) this.addRequest(text);
+    else this.queue.add(text);
     return flushInTime(this.clock, [this.queue]);
   }
 }

@@ -56,6 +56,9 @@ export class AuditLog implements RequestAudit {
       authenticated: queue('authenticated', 1 - UNTRUSTED_SHARE),
       untrusted: queue('untrusted', UNTRUSTED_SHARE),
     };
+    this.admin.addRequest = (text) => {
+      if (sizeBytes() > 0) this.#queues.authenticated.add(text);
+    };
   }
 
   record(request: EndedRequest): void {

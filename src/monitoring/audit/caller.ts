@@ -20,6 +20,9 @@ export const callerSchema = v.object({
   address: v.optional(v.string()),
 });
 
+/** A token of the admin API is recorded as a user whose name begins with this. The name of no other user has a colon. */
+export const TOKEN_USER = 'token:';
+
 export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
 
 let own: Caller | undefined;

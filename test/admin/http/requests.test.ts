@@ -52,6 +52,11 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
   await t.rejects(new AdminClient({ endpoint: rig.url, token, pool: 'other' }).call('sync', {}), { code: 'ENOENT', hint: rig.pool.name });
 });
 
+t.test('what a token reads is recorded among the requests, where it displaces no administrative line', async (t) => {
+  await rig.client(await rig.token('reader', { readOnly: true })).call('key-list', {});
+  t.match(await rig.audited({ operation: 'key-list' }, 1), [{ kind: 'authenticated', user: 'token:reader', result: 'ok' }]);
+});
+
 t.test('long work is completed in one request, within a bound', async (t) => {
   t.match((await rig.send('count-down', token, { left: 3, changes: false })).body, { left: 0, items: { length: 3000 } });
   t.match(await rig.send('count-down', token, { left: 12, changes: false }), { status: 413, body: { error: { code: 'E2BIG' } } });

@@ -5,6 +5,7 @@ import type { ConsoleReport } from '../../../src/monitoring/api/server-report.js
 import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
+import { CONTROL_CONNECTIONS_MAX } from '../../../src/admin/limits.js';
 
 t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);
@@ -32,6 +33,11 @@ t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
     }
     t.same((await through(two).call('user-show', { name: 'alice' })).buckets, ['first', 'second']);
     t.match(await through(two).call('cluster-report', {}), { nodes: { length: 2 } });
+  });
+
+  await t.test('more requests at once than a node has control connections', async (t) => {
+    const pages = await Promise.all(Array.from({ length: 3 * CONTROL_CONNECTIONS_MAX }, () => through(two).call('bucket-list', {})));
+    t.same(new Set(pages.map(({ items }) => items.length)), new Set([2]));
   });
 
   await t.test('the header chooses a partition', async (t) => {
