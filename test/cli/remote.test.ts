@@ -4,6 +4,7 @@ import { buildProgram, runCommand } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { remotePools } from '../../src/cli/shared/remote.js';
 import { foldersOf } from '../../src/config/folders.js';
+import { changeDefinition } from '../../src/config/pool-definition.js';
 import type { StatusReport } from '../../src/monitoring/api/status-report.js';
 import { TestPool } from '../support/pool.js';
 import { disks, Place } from './place.js';
@@ -59,6 +60,15 @@ t.test('paths start at the root of the pool, with and without --endpoint', async
   t.match(await json(remote(`versions ${name} /docs --json`)), { bucket: 'docs', versions: [] });
   await t.rejects(there(`lock ${name} . --until 1d`), { code: 'EINVAL', hint: /entire pool/ });
   await t.rejects(remote(`where ${name} /none`), { code: 'ENOENT' });
+});
+
+t.test('a path that may mean another one is refused', async (t) => {
+  const quotaOf = (path: string): Promise<unknown> => json(there(`quota set ${name} ${path} --inodes 99 --json`));
+  await t.rejects(quotaOf('/docs/..'), { code: 'EINVAL' });
+  await t.rejects(quotaOf('docs'), { code: 'EINVAL', hint: /Write \/docs / }, 'the working directory has one too');
+  await changeDefinition(foldersOf(pool.env, 0), name, (known) => ({ ...known, lastMountpoint: '/docs' }));
+  await t.rejects(quotaOf('/docs'), { code: 'EINVAL', message: /may mean \/ or \/docs/ });
+  t.match(await quotaOf('/docs/docs'), { path: '/docs' });
 });
 
 t.test('the reports are those of the other machine', async (t) => {

@@ -5,7 +5,7 @@ import type { Place } from '../../admin/api/paths.js';
 import type { Client, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import type { Folders } from '../../config/folders.js';
+import { exists, type Folders } from '../../config/folders.js';
 import { findDefinition, readDefinition } from '../../config/pool-definition.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
@@ -13,7 +13,7 @@ import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Session } from './command.js';
 import type { Context } from './context.js';
 import { pathResolver } from './physical-path.js';
-import { type OpenedPool, closing } from './with-pool.js';
+import { type OpenedPool, type Work, closing } from './with-pool.js';
 
 /** The parameters that come before the path. */
 export const ON_POOL = {
@@ -35,7 +35,7 @@ interface PathOnPool extends OpenedPool {
 /**
  * Runs `work` with a connection to the daemon that serves a path.
  * @param verb the operation that decides whether a closed pool is opened read-only
- * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is not on a pool; ENOTCONN if the daemon is another user's
+ * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is ambiguous or not on a pool; ENOTCONN for another user's daemon
  */
 export async function withPath<T>(
   session: Session,
@@ -45,12 +45,30 @@ export async function withPath<T>(
   work: (found: PathOnPool) => Promise<T>,
 ): Promise<T> {
   if (pool === undefined) return onMount(session.folders, text, work);
-  const { names, mounted } = await inPool(text, await lastMountpoint(session));
-  // Outside the mount, "." must not be taken for the root of the pool.
-  if (names.length === 0 && !mounted && !isAbsolute(text))
-    refuse('EINVAL', `${text} is not in a mount of pool "${pool}"`, 'Write / for the entire pool.');
-  const path = `/${names.join('/')}`;
-  return session.open((client, opened) => work({ ...opened, client, pool, place: { path }, path }), { quiet: { verb } });
+  // The name before ".." may be a link, and a ".." too many would select the entire pool.
+  if (namesOf(text).includes('..')) refuse('EINVAL', `${text} contains ".."`, 'Give the path from the root of the pool.');
+  const mountpoint = await lastMountpoint(session);
+  const { names, mounted } = await inPool(text, mountpoint);
+  const [path, literal] = [`/${names.join('/')}`, `/${namesOf(text).join('/')}`];
+  // Outside the mount, "." is not the root of the pool. The user who lists two directories of this machine means no pool at all.
+  if (!mounted && !isAbsolute(text) && (names.length === 0 || (!session.remote && (await exists(text)))))
+    refuse(
+      'EINVAL',
+      `${text} is not in a mount of pool "${pool}"`,
+      `Write ${path} for ${path === '/' ? 'the entire' : 'that path in the'} pool.`,
+    );
+  const isAmbiguous = async (client: Client): Promise<unknown> =>
+    literal !== path && !/^\.(\/|$)/.test(text) && client.request({ verb: 'lock-show', path: literal }).catch(ignoreFailure);
+  const checked: Work<T> = async (client, opened) => {
+    if (await isAmbiguous(client))
+      refuse(
+        'EINVAL',
+        `${text} may mean ${path} or ${literal} in pool "${pool}"`,
+        `Write ${path} for the former, or ${mountpoint}${literal} for the latter.`,
+      );
+    return work({ ...opened, client, pool, place: { path }, path });
+  };
+  return session.open(checked, { quiet: { verb } });
 }
 
 /** The mount point of another machine means nothing here. */
