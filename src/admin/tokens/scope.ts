@@ -30,7 +30,7 @@ export function scopeRefusal({ scope, read_only }: Token, operation: Operation, 
   const { name, access, changes, discloses } = operation;
   if (read_only && (changes === true || discloses === true)) return READ_ONLY;
   if (ACCESS[access].named) return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
-  // Whoever may begin long work may take its later steps.
+  // A token that may begin long work may take its later steps.
   const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(nameOf)];
   return scope.some((pattern) => names.some((each) => matches(pattern, each))) ? undefined : `the token's scope lacks "${name}"`;
 }

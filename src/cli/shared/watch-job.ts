@@ -108,11 +108,12 @@ export async function controlJob<K extends Kind>(
   output: Output,
   client: Client,
   kind: K,
-  given: Controls & { readonly waits: boolean; readonly follows?: boolean },
+  given: Controls & { readonly waits: boolean; readonly follows?: boolean; readonly onAccepted?: () => unknown },
   print: (answer: JobOf<K>) => void | Promise<HealthSummary>,
 ): Promise<void> {
   const [action, { rate, waits, follows }] = [actionOf(given), given];
   let answer = await requestJob(client, kind, action, action === 'start' && rate !== undefined ? { rate: rate || null } : undefined);
+  given.onAccepted?.();
   if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);
   if (isActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);
   const more = await print(answer);

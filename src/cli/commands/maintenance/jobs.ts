@@ -69,16 +69,17 @@ Examples:
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
 }).action(async ({ context, output, pool, remote, open }, { ifLeader, ...given }) => {
-  let waits = false;
+  let watching = false;
   const attempt = (controls: Controls): Promise<void> =>
     open(async (client, opened) => {
-      const cluster = ifLeader && !waits ? (await requestStatus(client)).cluster : undefined;
+      const cluster = ifLeader && !watching ? (await requestStatus(client)).cluster : undefined;
       if (cluster !== undefined && cluster.leader !== cluster.node) {
         output.line(`Another node leads pool "${pool}", so nothing was done.`);
         return output.result({ job: null, leader: cluster.leader });
       }
-      waits ||= waitsFor(controls, opened);
-      await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch }, async (answer) => {
+      const waits = watching || waitsFor(controls, opened);
+      const onAccepted = (): boolean => (watching = waits);
+      await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch, onAccepted }, async (answer) => {
         printScrub(output, answer, !(await hidesNames(context, pool)));
         output.line();
         return printHealth(output, await requestHealth(client));
@@ -86,7 +87,7 @@ Examples:
     });
   await attempt(given).catch(async (error: unknown) => {
     // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
-    if (!waits || remote || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, pool))) throw error;
+    if (!watching || remote || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, pool))) throw error;
     output.note('The daemon was replaced. The scrub continues.');
     await attempt({ status: true });
   });
