@@ -58,8 +58,8 @@ export async function newestOlder(from: RowReader, bucket: Ino, key: string): Pr
 
 /** Returns the inode of a key's newest older version that is no delete marker. */
 export async function newestContent(change: MetadataTransaction, bucket: Ino, key: string): Promise<InodeRow | undefined> {
-  // The newest content of a deleted file follows the null version and a delete marker.
-  const rows = (await change.scan(versionRange(bucket, key, 3))).map(decodeVersion).sort((a, b) => b.order - a.order);
+  // The newest content of a deleted file follows the null version and a delete marker for each deletion.
+  const rows = (await change.scan(versionRange(bucket, key, CHANGE_STEP_ROWS))).map(decodeVersion).sort((a, b) => b.order - a.order);
   return change.inode(rows.find(({ ino }) => ino !== 0)?.ino ?? 0);
 }
 

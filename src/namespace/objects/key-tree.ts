@@ -16,7 +16,7 @@ import {
   INODE_ORDINARY_PATH,
 } from '../../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../../index/schema/object-rows.js';
-import { versionRange } from '../../index/schema/version-rows.js';
+import { versionRange, type VersionRow } from '../../index/schema/version-rows.js';
 import { hasLock, toMs, withLock, type LockChange } from '../api/locks.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
@@ -43,6 +43,7 @@ import {
   hasNewerVersions,
   inodeOfVersion,
   isKept,
+  newestContent,
   newestOlder,
   olderVersion,
   type History,
@@ -265,6 +266,7 @@ export class KeyTree {
     const older = await olderVersion(change, bucket.directory, key, version);
     precondition?.(older === undefined || older.ino === 0 ? undefined : summaryOf(key, await inodeOfVersion(change, older)));
     if (older === undefined) return { existed: false, marker: undefined };
+    if (current === undefined) await this.#limitNext(at, older);
     await this.history.remove(at, older, bypassGovernance);
     if (current === undefined) await this.#promote(at);
     return { existed: true, marker: older.ino === 0 ? version : undefined };
@@ -280,12 +282,28 @@ export class KeyTree {
     if (newest === undefined || newest.ino === 0) return;
     const row = await inodeOfVersion(change, newest);
     deleteVersion(change, newest);
-    allowDespiteLock(change, row.ino, 'versioning');
-    const limits = replaced && { present: [replaced], isExposed: false, keepsS3Acl: true };
-    const { row: limited } = await restoreAccess(change, change, { source: row, row }, limits);
-    this.xattrs.changedBy(change, row.ino);
+    const limited = await this.#limited(change, row, replaced);
     const current = changedInode(limited, { flags: limited.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
     await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), current, (row.flags & INODE_ORDINARY_PATH) !== 0);
+  }
+
+  /** If the newest version behind a delete marker is removed, the next one loses the permissions that it lacked. */
+  async #limitNext({ change, bucket, key }: KeyChange, removed: VersionRow): Promise<void> {
+    const newest = removed.ino === 0 ? undefined : await newestContent(change, bucket.directory, key);
+    if (newest?.ino !== removed.ino) return;
+    deleteVersion(change, removed);
+    const next = await newestContent(change, bucket.directory, key);
+    const limited = next && (await this.#limited(change, next, newest));
+    if (limited !== undefined && limited !== next) change.putInode(limited);
+  }
+
+  /** Returns `row` itself if the version has no permission that `limit` lacks. */
+  async #limited(change: MetadataTransaction, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
+    allowDespiteLock(change, row.ino, 'versioning');
+    const limits = limit && { present: [limit], isExposed: false, keepsS3Acl: true };
+    const made = await restoreAccess(change, change, { source: row, row }, limits);
+    this.xattrs.changedBy(change, row.ino);
+    return made.reductions.length === 0 ? row : made.row;
   }
 
   /** Changes the lock of a version of the key. */
@@ -317,6 +335,18 @@ export class KeyTree {
     if (moved.quota !== row.quota && row.links > 1) refuse('EDQUOT', 'a file with several names cannot change its quota');
     change.putInode(target.isDir ? { ...moved, btime: row.mtime } : changedInode(moved, { links: row.links }));
     await this.#prune(at, found);
+  }
+
+  /** Moves a key from its path back into `.s3-keys`, if its file is `ino`. Returns whether it did. */
+  async moveFromPath(at: KeyChange, ino: Ino): Promise<boolean> {
+    const { change, bucket, key } = at;
+    const [found, path] = [await findAtPath(change, bucket.directory, key), await walk(change, bucket.directory, escapedPathOf(key))];
+    if (found?.row.ino !== ino || found.row.links > 1 || path.entry !== undefined) return false;
+    change.skipVersioning();
+    const isOrdinary = await isOrdinaryPath(change, must(found.parents.at(-1), 'a walk begins at the bucket'), bucket.directory);
+    await this.#unname(at, found);
+    await this.#publish(at, { path, isDir: false }, found.row, isOrdinary);
+    return true;
   }
 
   /** Removes an empty directory. */

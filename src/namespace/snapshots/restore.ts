@@ -25,11 +25,11 @@ import { hasChanged, isCopyOf, isSameObject } from './comparison.js';
 import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
 import { isSameFile } from '../tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
-import { placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
+import { moveKeyBack, placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
 import { RestoredSettings } from './restored-settings.js';
 import { RestoredVersions } from './restored-versions.js';
 import { SavedState } from './saved-state.js';
-import { StatePaths, type Name } from './state-paths.js';
+import { StatePaths } from './state-paths.js';
 
 /** The copy of a file with several names, some of which may still follow. */
 interface Copy {
@@ -195,14 +195,15 @@ export class Restore {
   }
 
   async #makeDirectory(
-    { parent, name }: Name,
+    place: Place,
     make: (change: MetadataTransaction, now: Time) => Promise<InodeRow>,
   ): Promise<{ ino: Ino; isNew: boolean }> {
     return this.#run.step(async (change, now) => {
-      await directory(change, parent);
-      const entry = await change.dirent(parent, name);
+      await directory(change, place.parent);
+      const entry = await change.dirent(place.parent, place.name);
       if (entry?.type === S_IFDIR) return { ino: entry.ino, isNew: false };
-      if (entry !== undefined) refuse('ENOTDIR', 'a file is in the place of the directory');
+      if (entry !== undefined && !(await moveKeyBack(this.#run, change, now, place)))
+        refuse('ENOTDIR', 'a file is in the place of the directory');
       return { ino: (await make(change, now)).ino, isNew: true };
     });
   }

@@ -1,9 +1,10 @@
 /** Finds the place for the file of a key, since a key may have moved into or out of `.s3-keys` after the snapshot. */
 import { must } from '../../base/assert.js';
+import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { INODE_IMPLICIT, type InodeRow } from '../../index/schema/inode-row.js';
 import { isRegular, S_IFDIR, S_IFREG } from '../api/modes.js';
-import { findAtPath, takes, walk } from '../objects/key-lookup.js';
+import { findAtPath, findEscaped, takes, walk } from '../objects/key-lookup.js';
 import { keyAt } from '../objects/key-places.js';
 import { makeDirectories } from '../objects/key-tree.js';
 import { ESCAPED_KEYS_DIRECTORY, escapedPathOf } from '../objects/keys.js';
@@ -55,6 +56,15 @@ export async function placeOfKey(run: RestoreRun, source: InodeRow, place: Place
     change.onCommit(() => run.omit(path, 'path', `the file goes into ${ESCAPED_KEYS_DIRECTORY}, because other keys need a directory here`));
     return { ...at(parent, escaped.names), isExposed };
   });
+}
+
+/** Frees the place of a directory from a file that the snapshot has in `.s3-keys`. Returns false for any other file. */
+export async function moveKeyBack(run: RestoreRun, change: MetadataTransaction, now: Time, { bucket, path }: Place): Promise<boolean> {
+  if (bucket?.live === undefined) return false;
+  const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
+  if (key === undefined) return false;
+  const saved = await findEscaped(run.state, bucket.saved.directory, key);
+  return saved !== undefined && run.parts.keyTree.moveFromPath({ change, now, bucket: bucket.live, key }, saved.row.ino);
 }
 
 /** A second file in `.s3-keys` would be hidden by the one at the key's path, and appear when the key is removed. */

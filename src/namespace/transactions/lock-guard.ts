@@ -100,10 +100,9 @@ class Judgement {
     if (!this.#keeps(before, isNarrowed ? changedInode(after, { mode: before.mode }) : after)) refuse(before, protection);
   }
 
-  /** Returns true if an older version becomes the current one. It may then lose permissions; see `restored-access.ts`. */
+  /** Returns true if an older version takes the place of a deleted one. It may then lose permissions; see `restored-access.ts`. */
   #returns(before: InodeRow): boolean {
-    const after = this.change.inodes.get(before.ino) ?? before;
-    return (before.flags & ~after.flags & INODE_HIDDEN) !== 0 && this.#allows(before, 'versioning');
+    return (before.flags & INODE_HIDDEN) !== 0 && this.#allows(before, 'versioning');
   }
 
   /** Returns true if the new row keeps all that the lock protects. */

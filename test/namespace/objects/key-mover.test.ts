@@ -118,3 +118,21 @@ for (const isVersioned of [false, true])
     await namespace.mkdir(bucket.directory, 'a', 0o755, root);
     await t.rejects(restore(s3.pool, 'photos/a'), { code: 'EISDIR' }, 'a directory of the mount is still in the way');
   });
+
+t.test('a directory is restored although a moved key has put its file in that place', async (t) => {
+  const rig = await VersionRig.open(t, { state: 'enabled' });
+  const { namespace, store, bucket, s3 } = rig;
+  const keys = ['a/b', 'a'];
+  for (const key of keys) await s3.put(key, key);
+  await namespace.snapshots.create('s');
+  await store.delete(bucket, 'a/b');
+  await appears(s3, 'a');
+  for (let round = 0; round < 2; round++) {
+    t.match(await restore(s3.pool, '/'), { failed: 0 });
+    t.same([await rig.read('a/b'), await rig.history('a')], ['a/b', ['a']]);
+  }
+  await checkRows(s3.pool.index);
+  await store.delete(bucket, 'a/b');
+  await s3.put('a', 'another file');
+  await t.rejects(restore(s3.pool, 'photos/a'), { code: 'ENOTDIR' }, 'any other file stays where it is');
+});

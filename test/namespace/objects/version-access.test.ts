@@ -104,3 +104,16 @@ for (const isLocked of [false, true])
     test.equal(await namespace.getxattr(ino, CAPABILITY), undefined);
     test.equal((await store.head(bucket, KEY))?.metadata.get(ACL_ENTRY), 'its own', 'S3 gives each version its own ACL');
   });
+
+for (const isLocked of [false, true])
+  void t.test(`deleting a version and then its delete markers undoes no tightening${isLocked ? ' of a locked one' : ''}`, async (test) => {
+    const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
+    const { namespace, store, bucket, s3 } = rig;
+    await s3.put(KEY, 'first');
+    if (isLocked) await store.versions.lock(bucket, KEY, { legalHold: true });
+    await s3.put(KEY, 'second');
+    await namespace.setattr(await s3.existing(KEY), { mode: 0o600 }, root);
+    for (let count = 0; count < 3; count++) await store.delete(bucket, KEY);
+    for (const version of (await rig.ids(KEY)).slice(0, -1).reverse()) await store.delete(bucket, KEY, { version });
+    test.same([await rig.history(KEY), await modes(rig)], [['first'], '755 755 600']);
+  });
