@@ -24,7 +24,8 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
     if (keys !== undefined) db.exec(keyStatements(keys));
     // The declared type lacks the second parameter, the entry point.
     const load: (path: string, entry: string) => unknown = db.loadExtension.bind(db);
-    load(nativeRows().path, keys === undefined ? 'ostraka_plain_init' : 'ostraka_encrypted_init');
+    // Each entry point serves one copy of SQLite. After an upgrade, the new threads of a running daemon may have another than its old ones.
+    load(nativeRows().path, db instanceof Database ? 'ostraka_plain_init' : 'ostraka_encrypted_init');
   } catch (error) {
     db.close();
     throw error;
