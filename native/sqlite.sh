@@ -49,12 +49,12 @@ flags='-O2 -DCODEC_TYPE=CODEC_TYPE_AEGIS'
 for cipher in AES_128_CBC AES_256_CBC CHACHA20 SQLCIPHER RC4 ASCON128; do flags="$flags -DHAVE_CIPHER_$cipher=0"; done
 export CFLAGS="$flags ${CFLAGS:-}" CXXFLAGS="-w ${CXXFLAGS:-}"
 gyp rebuild --release --silent >/dev/null
-if ! node -e 'require("./build/Release/better_sqlite3.node")'; then
+
+# A running daemon keeps the file that it has loaded. The test uses the copy, because the temporary folder may be mounted with noexec.
+mkdir -p "$(dirname "$output")"
+install -m 644 build/Release/better_sqlite3.node "$output.new"
+if ! node -e 'process.dlopen({ exports: {} }, process.argv[1])' "$output.new"; then
   echo "SQLite was built with the headers of another Node. Set npm_config_nodedir to the folder of Node $(node --version)." >&2
   exit 1
 fi
-
-# A running daemon keeps the file that it has loaded.
-mkdir -p "$(dirname "$output")"
-install -m 644 build/Release/better_sqlite3.node "$output.new"
 mv "$output.new" "$output"
