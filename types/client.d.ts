@@ -2861,7 +2861,7 @@ export interface Operations {
       outdated_disks: ReadonlyArray<string>;
     };
   };
-  /** Create a token for this API; whoever may do that can obtain every other right. */
+  /** Create a token for this API; a caller that may do so can obtain every other right. */
   'token-create': {
     request: {
       name: string;

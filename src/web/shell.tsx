@@ -2,7 +2,7 @@
 import type { FunctionComponent } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import type { StatusReport } from '../monitoring/api/status-report.js';
-import { api, ApiError, currentSession, signOut, type Session } from './api/client.js';
+import { ApiError, currentSession, signOut, type Session, controlWith } from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';
 import { errorText } from './ui/format.js';
@@ -41,10 +41,7 @@ const THEMES = {
   dark: { icon: 'moon', next: 'system' },
 } as const;
 
-async function fetchStatus(): Promise<StatusReport> {
-  const response = await api('POST', '/api/control', { json: { verb: 'status' }, signal: AbortSignal.timeout(STATUS_LIMIT_MS) });
-  return (await response.json()) as StatusReport;
-}
+const fetchStatus = (): Promise<StatusReport> => controlWith({ signal: AbortSignal.timeout(STATUS_LIMIT_MS) })({ verb: 'status' });
 
 function Account({ session }: { readonly session: Session }) {
   const chosen = useStore(theme);

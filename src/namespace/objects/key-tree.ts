@@ -17,7 +17,7 @@ import {
 } from '../../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../../index/schema/object-rows.js';
 import { versionRange, type VersionRow } from '../../index/schema/version-rows.js';
-import { hasLock, toMs, withLock, type LockChange } from '../api/locks.js';
+import { hasLock, toMs, withLock, type LockChange, protectionOf } from '../api/locks.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import {
@@ -282,26 +282,30 @@ export class KeyTree {
     if (newest === undefined || newest.ino === 0) return;
     const row = await inodeOfVersion(change, newest);
     deleteVersion(change, newest);
-    const limited = await this.#limited(change, row, replaced);
+    allowDespiteLock(change, row.ino, 'versioning');
+    const limited = await this.#limited(at, row, replaced);
     const current = changedInode(limited, { flags: limited.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
     await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), current, (row.flags & INODE_ORDINARY_PATH) !== 0);
   }
 
   /** If the newest version behind a delete marker is removed, the next one loses the permissions that it lacked. */
-  async #limitNext({ change, bucket, key }: KeyChange, removed: VersionRow): Promise<void> {
+  async #limitNext(at: KeyChange, removed: VersionRow): Promise<void> {
+    const { change, bucket, key } = at;
     const newest = removed.ino === 0 ? undefined : await newestContent(change, bucket.directory, key);
     if (newest?.ino !== removed.ino) return;
     deleteVersion(change, removed);
     const next = await newestContent(change, bucket.directory, key);
-    const limited = next && (await this.#limited(change, next, newest));
+    const limited = next && (await this.#limited(at, next, newest));
     if (limited !== undefined && limited !== next) change.putInode(limited);
   }
 
-  /** Returns `row` itself if the version has no permission that `limit` lacks. */
-  async #limited(change: MetadataTransaction, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
-    allowDespiteLock(change, row.ino, 'versioning');
-    const limits = limit && { present: [limit], isExposed: false, keepsS3Acl: true };
-    const made = await restoreAccess(change, change, { source: row, row }, limits);
+  /**
+   * Returns `row` itself if the version has no permission that `limit` lacks, or if it is locked. A stolen key could otherwise change a
+   * locked file by storing a newer version and deleting it again (I12).
+   */
+  async #limited({ change, now }: KeyChange, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
+    if (limit === undefined || protectionOf(row, toMs(now)) !== undefined) return row;
+    const made = await restoreAccess(change, change, { source: row, row }, { present: [limit], isExposed: false, keepsS3Acl: true });
     this.xattrs.changedBy(change, row.ino);
     return made.reductions.length === 0 ? row : made.row;
   }

@@ -8,7 +8,6 @@ import type { MetadataTransaction } from './metadata-transaction.js';
  * - `governance`: a retention in governance mode does not count, so the transaction may shorten it or remove the file.
  * - `tags`: the S3 tags of a file under retention or a legal hold may change.
  * - `versioning`: a file under retention or a legal hold may lose its name by becoming an older version (INODE_HIDDEN), and get it back.
- *   An older version may lose permissions.
  */
 export type LockException = 'governance' | 'tags' | 'versioning';
 

@@ -11,7 +11,7 @@ import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_APPEND_ONLY, INODE_HIDDEN, INODE_IMMUTABLE, type InodeRow } from '../../index/schema/inode-row.js';
 import { NO_DIRECTORY } from '../../index/schema/lock-rows.js';
 import { parseExtentKey, parseNumberKey, parseXattrKey, TABLES } from '../../index/schema/tables.js';
-import { ACCESS_ACL, CAPABILITY } from '../api/acl.js';
+import { ACCESS_ACL } from '../api/acl.js';
 import { sameTime } from '../api/file-clock.js';
 import {
   checkRetention,
@@ -96,13 +96,14 @@ class Judgement {
     if (fileLockedUntilMs(before) !== 0)
       checkRetention(lockOf(before).retention, lockOf(after).retention, this.nowMs, isAllowed(this.change, before.ino, 'governance'));
     if (((before.flags ^ after.flags) & INODE_HIDDEN) !== 0 && !this.#allows(before, 'versioning')) refuse(before, protection);
-    const isNarrowed = this.#returns(before) && (after.mode | (before.mode & 0o6077)) === before.mode;
+    const isNarrowed = this.#returns(before) && (after.mode | (before.mode & 0o077)) === before.mode;
     if (!this.#keeps(before, isNarrowed ? changedInode(after, { mode: before.mode }) : after)) refuse(before, protection);
   }
 
-  /** Returns true if an older version takes the place of a deleted one. It may then lose permissions; see `restored-access.ts`. */
+  /** Returns true if an older version becomes the current one. It may then lose permissions, because its directories may be gone. */
   #returns(before: InodeRow): boolean {
-    return (before.flags & INODE_HIDDEN) !== 0 && this.#allows(before, 'versioning');
+    const after = this.change.inodes.get(before.ino) ?? before;
+    return (before.flags & ~after.flags & INODE_HIDDEN) !== 0 && this.#allows(before, 'versioning');
   }
 
   /** Returns true if the new row keeps all that the lock protects. */
@@ -149,7 +150,7 @@ class Judgement {
       if (before === undefined || protection === undefined) return;
       // An earlier generation is garbage. An overwrite always deletes the extents in its way, and an append never does.
       if (extent !== undefined && (extent.generation !== before.generation || (!isDeleted && !isSealed(before, this.nowMs)))) return;
-      if ((xattr?.name === ACCESS_ACL || (xattr?.name === CAPABILITY && isDeleted)) && this.#returns(before)) return;
+      if (xattr?.name === ACCESS_ACL && this.#returns(before)) return;
       if (!UNLOCKED_XATTRS.includes(xattr?.name ?? '') || !this.#allows(before, 'tags')) refuse(before, protection);
     });
   }

@@ -117,9 +117,9 @@ export async function hasSession(): Promise<boolean> {
   return localStorage.getItem(TOKEN_ITEM) !== null && (await send('GET', '/api/session')).ok;
 }
 
-function controlWith(headers: Record<string, string>): Control {
+export function controlWith(options: Pick<RequestOptions, 'headers' | 'signal'>): Control {
   return async <R extends ControlRequest>(json: R) =>
-    (await (await api('POST', '/api/control', { json, headers })).json()) as AnswerOf<R['verb']>;
+    (await (await api('POST', '/api/control', { json, ...options })).json()) as AnswerOf<R['verb']>;
 }
 
 /** Sends a request of the control protocol. Only the operator may. */
@@ -129,7 +129,7 @@ export const control = controlWith({});
 export async function withConnection<T>(work: (control: Control) => Promise<T>): Promise<T> {
   const headers = { [CONNECTION_HEADER]: crypto.getRandomValues(new Uint32Array(2)).join('-') };
   try {
-    return await work(controlWith(headers));
+    return await work(controlWith({ headers }));
   } finally {
     // The server also ends a connection that stays idle.
     send('DELETE', '/api/control', { headers }).catch(() => undefined);

@@ -88,7 +88,7 @@ for (const isDeleted of [false, true])
   });
 
 for (const isLocked of [false, true])
-  void t.test(`deleting the current version undoes no tightening of ${isLocked ? 'a locked' : 'an'} earlier one`, async (test) => {
+  void t.test(`deleting the current version ${isLocked ? 'changes no locked' : 'undoes no tightening of an'} earlier one`, async (test) => {
     const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
     const { namespace, store, bucket, s3 } = rig;
     await s3.put(KEY, 'first', { metadata: new Map([[ACL_ENTRY, 'its own']]) });
@@ -100,20 +100,23 @@ for (const isLocked of [false, true])
     await namespace.setattr(await s3.existing(KEY), { mode: 0o640 }, root);
     await store.delete(bucket, KEY, { version: (await rig.ids(KEY))[0] });
     await checkRows(s3.pool.index);
-    test.same([await rig.history(KEY), (await namespace.getattr(ino)).mode & 0o7777], [['first'], 0o740]);
-    test.equal(await namespace.getxattr(ino, CAPABILITY), undefined);
+    test.same([await rig.history(KEY), (await namespace.getattr(ino)).mode & 0o7777], [['first'], isLocked ? 0o4755 : 0o740]);
+    test.equal((await namespace.getxattr(ino, CAPABILITY))?.length, isLocked ? 20 : undefined);
     test.equal((await store.head(bucket, KEY))?.metadata.get(ACL_ENTRY), 'its own', 'S3 gives each version its own ACL');
   });
 
 for (const isLocked of [false, true])
-  void t.test(`deleting a version and then its delete markers undoes no tightening${isLocked ? ' of a locked one' : ''}`, async (test) => {
-    const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
-    const { namespace, store, bucket, s3 } = rig;
-    await s3.put(KEY, 'first');
-    if (isLocked) await store.versions.lock(bucket, KEY, { legalHold: true });
-    await s3.put(KEY, 'second');
-    await namespace.setattr(await s3.existing(KEY), { mode: 0o600 }, root);
-    for (let count = 0; count < 3; count++) await store.delete(bucket, KEY);
-    for (const version of (await rig.ids(KEY)).slice(0, -1).reverse()) await store.delete(bucket, KEY, { version });
-    test.same([await rig.history(KEY), await modes(rig)], [['first'], '755 755 600']);
-  });
+  void t.test(
+    `deleting a version and then its delete markers ${isLocked ? 'changes no locked one' : 'undoes no tightening'}`,
+    async (test) => {
+      const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
+      const { namespace, store, bucket, s3 } = rig;
+      await s3.put(KEY, 'first');
+      if (isLocked) await store.versions.lock(bucket, KEY, { legalHold: true });
+      await s3.put(KEY, 'second');
+      await namespace.setattr(await s3.existing(KEY), { mode: 0o600 }, root);
+      for (let count = 0; count < 3; count++) await store.delete(bucket, KEY);
+      for (const version of (await rig.ids(KEY)).slice(0, -1).reverse()) await store.delete(bucket, KEY, { version });
+      test.same([await rig.history(KEY), await modes(rig)], [['first'], `755 755 ${isLocked ? 644 : 600}`]);
+    },
+  );

@@ -96,7 +96,7 @@ export function formatEtcdOptions({ endpoints, caFile, certFile, keyFile, user, 
 export function etcdWarnings({ endpoints, certFile, user }: EtcdSettings): string[] {
   const urls = endpoints.map((url) => new URL(url)).filter(({ hostname }) => !isLoopbackHost(hostname));
   if (urls.every(({ protocol }) => protocol === 'https:' && (certFile ?? user) !== undefined)) return [];
-  return ['etcd is used without TLS or without authentication. Whoever can reach it controls the cluster and its data.'];
+  return ['etcd is used without TLS or without authentication. Any client that can reach it controls the cluster and its data.'];
 }
 
 /** A cluster, as a command has found it. */
