@@ -11,7 +11,6 @@ import { withPool } from '../../src/cli/shared/with-pool.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { ControlClient } from '../../src/admin/socket/control-client.js';
 import { foldersOf, poolPaths, type Folders } from '../../src/config/folders.js';
-import type { StatusReport } from '../../src/monitoring/api/status-report.js';
 import { openNativeDirectory } from '../../src/disk/device/native-disk.js';
 import { exists, mainProgram, TestPool, until, type Teardown } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
@@ -30,7 +29,7 @@ t.test('a command opens a pool that is not mounted, others are told, and nothing
   const { pool, context } = await prepare(t);
   const pid = await withPool(context, pool.name, 'check', async (client, { unmounted }) => {
     t.ok(unmounted);
-    const status = (await client.request({ verb: 'status' })) as StatusReport;
+    const status = await client.request({ verb: 'status' });
     t.match(status, { state: 'unmounted', work: 'check', mountpoint: null });
     t.match((await pool.ostraka(['status', pool.name])).stdout, /unmounted \(check running\)/);
     t.match((await pool.ostraka(['list'])).stdout, /unmounted \(check running\)/);
@@ -57,7 +56,7 @@ t.test('it stays for another command that is connected, and ends with the last o
   let other: ControlClient | undefined;
   const pid = await withPool(context, pool.name, 'heal', async (client) => {
     other = await ControlClient.connect(poolPaths(context.folders, pool.name).socket);
-    return ((await client.request({ verb: 'status' })) as StatusReport).daemon_pid;
+    return (await client.request({ verb: 'status' })).daemon_pid;
   });
   const connected = must(other, 'it was connected');
   t.match(await connected.request({ verb: 'status' }), { work: 'heal', daemon_pid: pid });
