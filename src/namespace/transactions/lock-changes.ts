@@ -14,8 +14,9 @@ export type LockException = 'governance' | 'tags' | 'versioning';
 /**
  * - `layout`: the transaction rewrites extents without changing any content, as the packer does.
  * - `repair`: `check --repair` corrects rows that contradict each other. It discards no data, and has its own rules for locked entries.
+ * - `replica`: the transaction applies received changes to a replica, and may therefore write there. The sender has enforced the locks.
  */
-type LockExemption = 'layout' | 'repair';
+type LockExemption = 'layout' | 'repair' | 'replica';
 
 const exceptions = new WeakMap<MetadataTransaction, Set<string>>();
 

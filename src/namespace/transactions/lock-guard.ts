@@ -78,7 +78,7 @@ class Judgement {
 
   /** Returns what protects the inode from this transaction, if anything does. */
   #protection(row: InodeRow | undefined): string | undefined {
-    if (row === undefined || !hasLock(row)) return undefined;
+    if (row === undefined || !hasLock(row) || isExempt(this.change, 'replica')) return undefined;
     return protectionOf(row, this.nowMs, isAllowed(this.change, row.ino, 'governance'));
   }
 
@@ -126,7 +126,7 @@ class Judgement {
     }
     return when(this.committed.inode(parent), (above) => {
       const forbidding = old === undefined ? INODE_IMMUTABLE : CHATTR_FLAGS;
-      if (above !== undefined && (above.flags & forbidding) !== 0)
+      if (above !== undefined && (above.flags & forbidding) !== 0 && !isExempt(this.change, 'replica'))
         refuse(above, (above.flags & INODE_IMMUTABLE) === 0 ? 'is append-only' : 'is immutable');
       return when(old && this.#checkNamed(old.ino), () => row && this.#checkNamed(row.ino));
     });
@@ -168,7 +168,7 @@ class Judgement {
         change.onCommit(() => this.linked.changed());
     await new LockedEntries(change, (ino) => committed.inode(ino)).update(this.#outdated);
     // This comes last, because a transaction may take the last locked file out of a directory and then remove that.
-    for (const ino of this.#moved) {
+    for (const ino of isExempt(change, 'replica') ? [] : this.#moved) {
       await checkNothingLockedBelow(change, ino, this.nowMs);
       if (((await change.inode(ino))?.size ?? 0) > 0 && (await this.linked.below(ino)) > 0)
         throw new LockError('the directory holds locked files');

@@ -10,35 +10,33 @@ import { LRUCache } from 'lru-cache';
 import { must } from '../../base/assert.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
-import { DecodeError } from '../../base/data/bytes.js';
-import { asOperatingError } from '../../base/errors.js';
-import type { Location } from '../../base/data/location.js';
-import { type Committed, type IndexStore, readOnlyError } from '../../index/api/index-store.js';
-import { pages } from '../../index/kv/pages.js';
-import type { BucketRow } from '../../index/schema/bucket-rows.js';
-import type { DirentRow } from '../../index/schema/dirent-row.js';
-import { decodeDirent } from '../../index/schema/dirent-row.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
-import { decodeInode } from '../../index/schema/inode-row.js';
-import { decodePart } from '../../index/schema/object-rows.js';
-import { decodeQuota } from '../../index/schema/quota-row.js';
-import { countersKey, direntKey, inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
-import type { Counters } from '../../index/schema/work-rows.js';
-import { decodeCounters } from '../../index/schema/work-rows.js';
 import { Mutex } from '../../base/async/mutex.js';
+import { DecodeError } from '../../base/data/bytes.js';
+import type { Location } from '../../base/data/location.js';
+import { asOperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS, INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
+import { type Committed, type IndexStore, readOnlyError } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import type { BucketRow } from '../../index/schema/bucket-rows.js';
+import { type DirentRow, decodeDirent } from '../../index/schema/dirent-row.js';
+import { type InodeRow, decodeInode } from '../../index/schema/inode-row.js';
+import { decodePart } from '../../index/schema/object-rows.js';
 import { featuresOf, restoredEpoch } from '../../index/schema/pool-rows.js';
+import { decodeQuota } from '../../index/schema/quota-row.js';
+import { countersKey, direntKey, inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { type Counters, decodeCounters } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
-import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
+import { isDirectory } from '../api/modes.js';
+import { INODE_CACHE_MAX, QUOTAS_MAX } from '../limits.js';
 import { ClassSet } from './class-set.js';
 import { runHooks, type InstalledHooks } from './hooks.js';
 import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
-import { isDirectory } from '../api/modes.js';
-import { INODE_CACHE_MAX, QUOTAS_MAX } from '../limits.js';
+import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { Quotas } from './quotas.js';
+import { ReplicaSet } from './replica-set.js';
 import { SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
 
@@ -52,6 +50,7 @@ export class MetadataStore {
   readonly quotas = new Quotas();
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
+  readonly replicas = new ReplicaSet();
   /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
   /** The optional features that the pool has used. */
@@ -98,6 +97,7 @@ export class MetadataStore {
     this.changesMin = (await restoredEpoch(this.index)) * CHANGES_PER_EPOCH;
     const snapshotDamage = await this.snapshots.load();
     const classDamage = await this.classes.load(this.index);
+    const replicaDamage = await this.replicas.load(this.index);
     const row = await this.index.get(countersKey());
     try {
       if (row !== undefined) this.#counters = decodeCounters(row);
@@ -106,7 +106,7 @@ export class MetadataStore {
       if (!(error instanceof DecodeError)) throw error;
       return `the counters cannot be read: ${error.message}`;
     }
-    return (await this.#loadQuotas()) ?? snapshotDamage ?? classDamage;
+    return (await this.#loadQuotas()) ?? snapshotDamage ?? classDamage ?? replicaDamage;
   }
 
   async #loadQuotas(): Promise<string | undefined> {

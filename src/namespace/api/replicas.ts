@@ -1,0 +1,102 @@
+/**
+ * The interface for copying trees between pools. A sender turns snapshots into changes (tree-changes.ts). A receiver stores them out of
+ * sight, and then applies them to a replica: a read-only directory that shows one complete state at a time.
+ *
+ * Paths are lists of names from the pool's root, with one character for each byte.
+ */
+import type { Uuid } from '../../base/data/ids.js';
+import type { ReplicaRow, Transfer, TreeState } from '../../index/schema/replica-rows.js';
+import type { Snapshot } from './snapshots.js';
+import type { Change, Position } from './tree-changes.js';
+
+/** The sending end of a transfer. */
+export interface Outgoing {
+  readonly transfer: Transfer;
+  /** Yields batches of at most about 2 MiB. It reads ahead by a bounded amount, and the caller may keep what it gets. */
+  changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined>;
+  /** Returns where the changes end, and the bytes of their data, for an estimate. It reads all their metadata. */
+  measure(signal: AbortSignal, from?: Position): Promise<{ readonly count: number; readonly bytes: number }>;
+}
+
+/** The receiving end of a transfer. Calls must not overlap, and `close` must come last. */
+export interface Incoming<Result> {
+  /** Where the changes must begin. It is START unless an interrupted transfer continues. */
+  readonly position: Position;
+  add(changes: readonly Change[]): Promise<void>;
+  /** Publishes the new state durably. The caller must have verified that it has added all changes. */
+  finish(onProgress?: (fraction: number) => void): Promise<Result>;
+  /** Unless the transfer was finished, it keeps what was added for a later one. It never rejects. */
+  close(): Promise<void>;
+}
+
+export interface SendOptions {
+  /** The id of this pool. */
+  readonly pool: Uuid;
+  readonly snapshot: Snapshot;
+  /** The base. It may also be later than `snapshot`. */
+  readonly since?: Snapshot | undefined;
+  /** A directory. Without a base it may be a file too, and the tree is then its directory with that entry alone. */
+  readonly path: readonly string[];
+}
+
+export interface ReceiveOptions {
+  /** The id of this pool. */
+  readonly pool: Uuid;
+  /** It is made if it is missing, with its parents. */
+  readonly path: readonly string[];
+  readonly transfer: Transfer;
+  /** Where the sender's changes begin. With `any`, an interrupted transfer continues if there is one; see `Incoming.position`. */
+  readonly from: Position | 'any';
+  /** Lets a writable directory that is still in the base state become a replica, as when changes are sent back. */
+  readonly adopt?: boolean | undefined;
+  /**
+   * Works like `adopt`, and first returns the directory to the base if a snapshot has that. A transfer without a base replaces whatever the
+   * directory holds. The present files stay in a snapshot.
+   */
+  readonly force?: boolean | undefined;
+  /** The directory is writable afterwards, as for a restore. */
+  readonly promote?: boolean | undefined;
+}
+
+export interface Received {
+  /** The snapshot that holds the new state. */
+  readonly snapshot: Snapshot;
+  /** Says what the copy does not have as the sender has it, such as the name of a bucket. The list is bounded. */
+  readonly notes: readonly string[];
+}
+
+export interface Replica extends ReplicaRow {
+  readonly path: readonly string[];
+  /** Why the last attempt to apply its changes failed. Until one succeeds, the replica shows the old state. */
+  readonly failure: string | undefined;
+}
+
+/** A state of a directory that a snapshot of this pool holds. */
+export interface KeptState {
+  readonly snapshot: Snapshot;
+  readonly state: TreeState;
+  /** False if the state arose in this pool. */
+  readonly isReceived: boolean;
+}
+
+/**
+ * The methods throw an OperatingError that names the cause. They refuse a transfer with EXDEV if it comes from another pool than the
+ * replica, ESTALE if it does not follow the present state, EALREADY if the replica has its target, ENOTEMPTY if the directory holds other
+ * files, EBUSY if another transfer is running, and EBADMSG if its changes contradict each other. None of these changes what readers see.
+ */
+export interface ReplicaStore {
+  outgoing(options: SendOptions): Promise<Outgoing>;
+  incoming(options: ReceiveOptions): Promise<Incoming<Received>>;
+  all(): Promise<Replica[]>;
+  /** Returns undefined unless the directory is a replica. */
+  at(path: readonly string[]): Promise<Replica | undefined>;
+  /** Returns the states of a directory, oldest first. Two pools can continue from any state whose id both list. */
+  states(pool: Uuid, path: readonly string[]): Promise<KeptState[]>;
+  /** Makes a replica writable, and discards an interrupted transfer. */
+  promote(path: readonly string[]): Promise<void>;
+  /** Discards an interrupted transfer, and frees its space. Returns false if there is none. */
+  abort(path: readonly string[]): Promise<boolean>;
+  /** Ends the application of changes at its next step, as before a stop or a takeover. `resume` or the next daemon continues it. */
+  pause(): Promise<void>;
+  resume(): void;
+}
