@@ -19,6 +19,6 @@ t.test('each released request is accepted with the same fields, and by the conso
       unknown: fields.filter((field) => !(field.replace('?', '') in request)),
       newlyRequired: required.filter((name) => !fields.includes(name)),
     };
-    t.strictSame(found, { console: sender === 'console', unknown: [], newlyRequired: [] }, verb);
+    t.strictSame(found, { console: sender === 'console', unknown: [], newlyRequired: [] }, String(verb));
   }
 });

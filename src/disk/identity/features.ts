@@ -8,7 +8,17 @@ import { OperatingError } from '../../base/errors.js';
 export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
 
 /** A pool gains each of these when it is first used. */
-export const OPTIONAL_FEATURES = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes', 'lost-data', 'full-snapshots', 'replicas'] as const;
+export const OPTIONAL_FEATURES = [
+  's3',
+  'snapshots',
+  'versions',
+  'locks',
+  'compression',
+  'classes',
+  'lost-data',
+  'full-snapshots',
+  'replicas',
+] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 
 /** A pool has this feature from its creation, or never. */

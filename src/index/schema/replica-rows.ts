@@ -1,5 +1,5 @@
 /** The rows of replicas, which are directories that hold a copy of another tree. README.md has the layout. */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { flag, type Infer, integer, text, uuid } from '../../base/data/schemas.js';
@@ -78,7 +78,10 @@ export interface ReceivedRow {
 const encodeJson = (value: object): Buffer => new ByteWriter(512).u8(VERSION).text(JSON.stringify(value)).view();
 
 function decodeJson<Schema extends v.GenericSchema>(value: Uint8Array, what: string, schema: Schema): v.InferOutput<Schema> {
-  const parsed = v.safeParse(v.pipe(text, v.parseJson(), schema), decodeRow(value, what, (reader) => reader.text()));
+  const parsed = v.safeParse(
+    v.pipe(text, v.parseJson(), schema),
+    decodeRow(value, what, (reader) => reader.text()),
+  );
   if (!parsed.success) throw new DecodeError(`invalid ${what} row`);
   return parsed.output;
 }
@@ -104,4 +107,8 @@ export function decodeReceived({ key, value }: Row): ReceivedRow {
 }
 
 /** While changes are applied, this row holds the inode that a sender's id has in the base, or has been given since. */
-export const bindingKey = (id: number, when: 'base' | 'now'): Buffer => keyOf(TABLES.binding).number(id).number(Number(when === 'now')).end();
+export const bindingKey = (id: number, when: 'base' | 'now'): Buffer =>
+  keyOf(TABLES.binding)
+    .number(id)
+    .number(Number(when === 'now'))
+    .end();

@@ -7,11 +7,26 @@ import type { Time } from '../../base/async/clock.js';
 import { type ByteReader, type ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { KEY_BYTES_MAX, KiB, NAME_BYTES_MAX, SYMLINK_BYTES_MAX, XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
 import { bucketKey, decodeBucket, encodeBucket } from '../../index/schema/bucket-rows.js';
-import { INODE_IMPLICIT, INODE_LOCK_FLAGS, INODE_ORDINARY_PATH, INODE_SOFT_RETENTION, TIME_SECONDS_MAX } from '../../index/schema/inode-row.js';
+import {
+  INODE_IMPLICIT,
+  INODE_LOCK_FLAGS,
+  INODE_ORDINARY_PATH,
+  INODE_SOFT_RETENTION,
+  TIME_SECONDS_MAX,
+} from '../../index/schema/inode-row.js';
 import { decodeObject, decodeObjectParts } from '../../index/schema/object-rows.js';
 import { BUCKET_SETTINGS_BYTES_MAX, FILE_BYTES_MAX } from '../limits.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from './modes.js';
-import { type CarriedBucket, type Change, CHANGE_DATA_BYTES_MAX, type NamePlace, type NodeAttributes, type Place, type StructureChange, type VersionPlace } from './tree-changes.js';
+import {
+  type CarriedBucket,
+  type Change,
+  CHANGE_DATA_BYTES_MAX,
+  type NamePlace,
+  type NodeAttributes,
+  type Place,
+  type StructureChange,
+  type VersionPlace,
+} from './tree-changes.js';
 
 /** The flags of an inode that travel with it. The others follow from its links, its extended attributes and its class. */
 export const CARRIED_FLAGS = INODE_IMPLICIT | INODE_LOCK_FLAGS | INODE_SOFT_RETENTION | INODE_ORDINARY_PATH;
@@ -58,7 +73,13 @@ function getTime(reader: ByteReader): Time {
 
 export function putAttributes(to: ByteWriter, attributes: NodeAttributes): void {
   const { mode, uid, gid, rdev, size, flags, atime, mtime, ctime, btime } = attributes;
-  to.varint(mode).varint(uid).varint(gid).varint(rdev).varint(size).varint(flags).u8(Number(btime !== undefined));
+  to.varint(mode)
+    .varint(uid)
+    .varint(gid)
+    .varint(rdev)
+    .varint(size)
+    .varint(flags)
+    .u8(Number(btime !== undefined));
   for (const time of [atime, mtime, ctime, btime]) if (time !== undefined) putTime(to, time);
   to.varint(attributes.lockedUntilMs).varint(attributes.version).text(attributes.etag).text(attributes.storageClass);
   to.sized(attributes.target).sized(attributes.object).sized(attributes.parts);
@@ -82,7 +103,25 @@ export function getAttributes(reader: ByteReader): NodeAttributes {
   check((etag !== '' || object.length === 0) && (etag.includes('-') || parts.length === 0), 'checksum');
   if (object.length > 0) decodeObject(object);
   if (parts.length > 0) decodeObjectParts(parts);
-  return { mode, uid, gid, rdev, size, flags, atime, mtime, ctime, btime, lockedUntilMs, version, etag, storageClass, target, object, parts };
+  return {
+    mode,
+    uid,
+    gid,
+    rdev,
+    size,
+    flags,
+    atime,
+    mtime,
+    ctime,
+    btime,
+    lockedUntilMs,
+    version,
+    etag,
+    storageClass,
+    target,
+    object,
+    parts,
+  };
 }
 
 function putPlace(to: ByteWriter, place: Place): void {
@@ -151,7 +190,14 @@ export function getChange(reader: ByteReader): ChangeRecord {
     case 'unlink':
       return { kind, id: reader.varint(), place: getLink(reader), isGone: getFlag(reader) };
     case 'node':
-      return { kind, id: reader.varint(), place: getPlace(reader), attributes: getAttributes(reader), base: reader.varint(), hasLinks: getFlag(reader) };
+      return {
+        kind,
+        id: reader.varint(),
+        place: getPlace(reader),
+        attributes: getAttributes(reader),
+        base: reader.varint(),
+        hasLinks: getFlag(reader),
+      };
     case 'update':
       return { kind, id: reader.varint(), attributes: getAttributes(reader) };
     case 'xattr': {
@@ -162,7 +208,8 @@ export function getChange(reader: ByteReader): ChangeRecord {
       return { kind, id: reader.varint(), place: getLink(reader) };
     case 'marker': {
       const [place, deleted] = [getPlace(reader), getTime(reader)];
-      if (place.kind !== 'version' || deleted.seconds < 0 || deleted.seconds * 1000 >= DATE_MS_MAX) throw new DecodeError('invalid delete marker');
+      if (place.kind !== 'version' || deleted.seconds < 0 || deleted.seconds * 1000 >= DATE_MS_MAX)
+        throw new DecodeError('invalid delete marker');
       return { kind, place, deleted };
     }
     case 'bucket':
@@ -175,7 +222,7 @@ export function getChange(reader: ByteReader): ChangeRecord {
       check(bytes > 0, 'length');
       return { kind, offset, bytes };
     }
-    case undefined:
+    default:
       throw new DecodeError('a change of an unknown kind');
   }
 }

@@ -61,7 +61,12 @@ export class StreamWriter {
   }
 
   #frame(kind: FrameKind, records: Buffer, data: Buffer = Buffer.alloc(0)): Buffer[] {
-    const prefix = new ByteWriter(PREFIX_BYTES).u8(FRAME_KINDS.indexOf(kind)).u64(this.#number++).u32(records.length).u32(data.length).view();
+    const prefix = new ByteWriter(PREFIX_BYTES)
+      .u8(FRAME_KINDS.indexOf(kind))
+      .u64(this.#number++)
+      .u32(records.length)
+      .u32(data.length)
+      .view();
     this.#digest = checksum(this.#digest, prefix, records, data);
     return [prefix, records, data, this.#digest].filter(({ length }) => length > 0);
   }
@@ -86,10 +91,13 @@ export class StreamReader {
   constructor(private readonly source: Pick<AsyncIterator<Buffer>, 'next'>) {}
 
   async header(): Promise<StreamHeader> {
-    for (const byte of MAGIC) if ((await this.#take(1))[0] !== byte) throw new OperatingError('EBADMSG', 'the input is not a stream from "ostraka send"');
+    for (const byte of MAGIC)
+      if ((await this.#take(1))[0] !== byte) throw new OperatingError('EBADMSG', 'the input is not a stream from "ostraka send"');
     const [version] = await this.#take(1);
     if (version !== FORMAT_VERSION)
-      throw new OperatingError('ENOTSUP', `the stream has format version ${version ?? 0}`, { hint: 'Receive it with a newer release of Ostraka.' });
+      throw new OperatingError('ENOTSUP', `the stream has format version ${version ?? 0}`, {
+        hint: 'Receive it with a newer release of Ostraka.',
+      });
     const { kind, records } = await this.#frame();
     const header = v.safeParse(v.pipe(text, v.parseJson(), headerSchema), records.toString());
     if (kind !== 'header' || !header.success) throw this.#altered('its header is invalid');
@@ -102,14 +110,16 @@ export class StreamReader {
     let accountsBytes = 0;
     for (let frame = await this.#frame(); frame.kind !== 'end'; frame = await this.#frame())
       if (frame.kind === 'changes') yield this.#decode(frame);
-      else if (frame.kind === 'accounts' && (accountsBytes += frame.records.length + KiB) <= ACCOUNTS_BYTES_MAX) accounts.push(Buffer.from(frame.records));
+      else if (frame.kind === 'accounts' && (accountsBytes += frame.records.length + KiB) <= ACCOUNTS_BYTES_MAX)
+        accounts.push(Buffer.from(frame.records));
       else throw this.#altered(`frame ${this.#number - 1} is out of place`);
     if (accounts.length > 0) this.accounts = Buffer.concat(accounts);
   }
 
   /** Follows `changes`, and waits for the end of the source. */
   async checkEnd(): Promise<void> {
-    if (await this.#fill()) throw new OperatingError('EBADMSG', 'the input continues after the end of the stream', { hint: 'Receive one stream at a time.' });
+    if (await this.#fill())
+      throw new OperatingError('EBADMSG', 'the input continues after the end of the stream', { hint: 'Receive one stream at a time.' });
   }
 
   #decode({ records, data }: Frame): Change[] {
@@ -135,11 +145,14 @@ export class StreamReader {
     const prefix = await this.#take(PREFIX_BYTES);
     const [kind, number] = [FRAME_KINDS[prefix.readUInt8(0)], prefix.readBigUInt64LE(1)];
     const [recordsBytes, dataBytes] = [prefix.readUInt32LE(9), prefix.readUInt32LE(13)];
-    if (kind === undefined || Math.max(recordsBytes, dataBytes) > SECTION_BYTES_MAX) throw this.#altered(`no frame begins at byte ${start}`);
-    if (number !== BigInt(this.#number)) throw this.#altered(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
+    if (kind === undefined || Math.max(recordsBytes, dataBytes) > SECTION_BYTES_MAX)
+      throw this.#altered(`no frame begins at byte ${start}`);
+    if (number !== BigInt(this.#number))
+      throw this.#altered(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
     const [records, data] = [await this.#take(recordsBytes), await this.#take(dataBytes)];
     this.#digest = checksum(this.#digest, prefix, records, data);
-    if (!this.#digest.equals(await this.#take(CHECKSUM_BYTES))) throw this.#altered(`the checksum of frame ${number}, at byte ${start}, does not match`);
+    if (!this.#digest.equals(await this.#take(CHECKSUM_BYTES)))
+      throw this.#altered(`the checksum of frame ${number}, at byte ${start}, does not match`);
     this.#number++;
     return { kind, records, data };
   }
@@ -162,7 +175,10 @@ export class StreamReader {
     let whole: Buffer | undefined;
     for (let at = 0; at < bytes;) {
       if (!(await this.#fill()))
-        throw new OperatingError('ENODATA', this.#offset === 0 ? 'the input is empty' : `the stream is truncated: it ends after ${this.#offset} bytes`);
+        throw new OperatingError(
+          'ENODATA',
+          this.#offset === 0 ? 'the input is empty' : `the stream is truncated: it ends after ${this.#offset} bytes`,
+        );
       const piece = this.#unread.subarray(0, bytes - at);
       this.#unread = this.#unread.subarray(piece.length);
       this.#offset += piece.length;
