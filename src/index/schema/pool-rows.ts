@@ -74,6 +74,9 @@ export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<Option
 /** This row holds the tokens of the admin API. */
 export const tokensKey = (): Buffer => settingKey('admin-tokens');
 
+/** This row holds the fingerprints of the accounts that other pools have sent. */
+export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts');
+
 /** This marker exists while an export is being imported. A pool that has it is not served. */
 export const restoringKey = (): Buffer => settingKey('.restoring');
 
