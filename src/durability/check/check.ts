@@ -21,6 +21,7 @@ import { Findings, RULES, type Finding, type FindingCode, type Repairable } from
 import { checkNames } from './names.js';
 import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
+import { checkReplicas } from './replicas.js';
 import { checkRecords, type RecordDepth, type RecordsReport, type RecordsOptions } from './records.js';
 import type { Reading } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
@@ -94,6 +95,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     await checkVersions(reading, findings, census);
     await checkLocks(reading, findings, census);
     await checkClasses(reading, findings);
+    await checkReplicas(reading, findings, census);
     begin('contents', census.rows);
     await checkContents(reading, findings);
     await checkSnapshots(reading, findings, census);

@@ -14,6 +14,7 @@ import {
   restoringKey,
   featureKey,
 } from '../../index/schema/pool-rows.js';
+import { encodeReplica } from '../../index/schema/replica-rows.js';
 import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { lostUser } from '../../namespace/accounts/account-store.js';
@@ -98,6 +99,12 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
       return dropped(key, 'the row is removed; you must repeat the last "ostraka class set"');
     case TABLES.snapshot:
       return snapshot(key);
+    case TABLES.replica:
+      return replica(key);
+    case TABLES.received:
+      return dropped(key, 'the snapshot stays, but no later transfer can continue from it');
+    case TABLES.binding:
+      return dropped(key, 'the row is removed; a transfer that needs it is undone, and must be sent again');
     case TABLES.savedRange:
       return dropped(key, 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data');
     default:
@@ -158,6 +165,14 @@ function snapshot(key: Buffer): Remedy {
   const id = attempt(() => parseNumberKey(key));
   if (id === undefined) return dropped(key, 'the row is removed, and the data that was saved for the snapshot is checked next');
   return { repair: `the snapshot is named "${unknownSnapshot(id).name}", and loses its time and its hold`, apply: recreateSnapshot(id) };
+}
+
+/** The directory stays read-only, because it may be a mixture of two states. */
+function replica(key: Buffer): Remedy {
+  const directory = attempt(() => parseNumberKey(key));
+  if (directory === undefined) return dropped(key, 'the row is removed, and what its transfer has left is checked next');
+  const repair = `replica ${directory} forgets which state it holds, and may hold a mixture of two; receive a stream with --force`;
+  return rewritten(key, repair, async () => encodeReplica({ directory, adopted: true }));
 }
 
 function setting(key: Buffer): Remedy | undefined {

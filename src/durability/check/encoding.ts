@@ -39,6 +39,8 @@ const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.versionLink,
   TABLES.snapshot,
   TABLES.change,
+  TABLES.replica,
+  TABLES.received,
 ]);
 /** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
@@ -74,6 +76,7 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.deletedUser]: 'deleted user',
   [TABLES.objectParts]: 'object parts',
   [TABLES.endedUpload]: 'ended upload',
+  [TABLES.received]: 'received state',
 };
 const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));
 

@@ -18,6 +18,7 @@ import { decodeClass, decodeClassWalk, decodeConversion, decodeDiskGroup } from 
 import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
+import { decodeReceived, decodeReplica } from '../../index/schema/replica-rows.js';
 import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
 import {
   decodeSavedRange,
@@ -225,6 +226,9 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.diskGroup, decodeDiskGroup],
   [TABLES.conversion, decodeConversion],
   [TABLES.classWalk, decodeClassWalk],
+  [TABLES.replica, decodeReplica],
+  [TABLES.received, decodeReceived],
+  [TABLES.binding, ({ value }) => decodeNumber(value)],
   [TABLES.counters, ({ value }) => decodeCounters(value)],
   [TABLES.dirent, parseDirent],
   [TABLES.extent, ({ key, value }) => decodeExtent(parseExtentKey(key).offset, value)],

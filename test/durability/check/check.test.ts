@@ -23,6 +23,7 @@ import { locationCases } from './check-location-cases.js';
 import { objectCases } from './check-object-cases.js';
 import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
+import { replicaCases } from './check-replica-cases.js';
 import { versionCases } from './check-version-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
 import { classCases } from './check-class-cases.js';
@@ -51,11 +52,11 @@ const cases: readonly Case[] = [
     code: 'row-unknown',
     name: 'a table of a later version is left alone',
     break: async (tx) => {
-      tx.put(Buffer.from('Qx'), Buffer.from('y'));
+      tx.put(Buffer.from('Zx'), Buffer.from('y'));
     },
     stays: true,
     then: async (index) => {
-      t.ok(await index.get(Buffer.from('Qx')));
+      t.ok(await index.get(Buffer.from('Zx')));
     },
   },
   {
@@ -410,6 +411,7 @@ const cases: readonly Case[] = [
   ...quotaCases,
   ...lockCases,
   ...classCases,
+  ...replicaCases,
   ...objectCases,
   ...accountCases,
   ...versionCases,

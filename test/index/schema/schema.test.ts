@@ -20,10 +20,14 @@ import * as objects from '../../../src/index/schema/object-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
 import { decodeQuota, encodeQuota, type QuotaRow } from '../../../src/index/schema/quota-row.js';
 import * as work from '../../../src/index/schema/work-rows.js';
+import * as replicas from '../../../src/index/schema/replica-rows.js';
+import { STATE } from '../../namespace/replica-rows.js';
 
 const archive = { number: 3, name: 'ARCHIVE', k: 6, m: 3, compressionLevel: 9, group: 'hdd', firstBlob: 2 ** 32 + 5 };
 const conversion = { ino: 300, storageClass: 0, bytes: 70_000 };
 const classWalk = { serial: 2, kind: 'versions', ino: 9, storageClass: 3, cursor: 301 } as const;
+const replica = { directory: 9, adopted: false, holds: { source: STATE.id, path: '/a', state: STATE, receivedSeconds: 8 } };
+const received = { directory: 9, snapshot: 310, state: STATE };
 
 const file: InodeRow = {
   ino: 300,
@@ -162,6 +166,9 @@ const rows: Record<string, [Buffer, Buffer]> = {
   diskGroup: [classes.diskGroupKey(7), classes.encodeDiskGroup('hdd')],
   conversion: [classes.conversionKey(300), classes.encodeConversion(conversion)],
   classWalk: [classes.classWalkKey(classWalk), classes.encodeClassWalk(classWalk)],
+  replica: [replicas.replicaKey(9), replicas.encodeReplica(replica)],
+  receivedState: [replicas.receivedKey(9, 310), replicas.encodeReceived(received)],
+  binding: [replicas.bindingKey(300, 'now'), work.encodeNumber(301)],
 };
 
 t.test('golden rows', async (test) => {
@@ -176,6 +183,11 @@ t.test('the rows of storage classes read back', async (test) => {
   test.same([classes.decodeClass(row('storageClass')), classes.decodeDiskGroup(row('diskGroup'))], [archive, { disk: 7, group: 'hdd' }]);
   test.same([classes.decodeConversion(row('conversion')), classes.decodeClassWalk(row('classWalk'))], [conversion, classWalk]);
   test.throws(() => classes.decodeClass({ ...row('storageClass'), value: classes.encodeClass({ ...archive, k: 0 }) }), DecodeError);
+});
+
+t.test('the rows of replicas read back', async (test) => {
+  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
+  test.same([replicas.decodeReplica(row('replica')), replicas.decodeReceived(row('receivedState'))], [replica, received]);
 });
 
 t.test('a locked inode reads back', async (test) => {

@@ -1,0 +1,118 @@
+/** Checks the rows of replicas, and finds what a transfer has left behind. No repair changes a file that has a name. */
+import type { Buffer } from 'node:buffer';
+import { plural } from '../../base/plural.js';
+import {
+  decodeReceived,
+  decodeReplica,
+  encodeReplica,
+  type Receipt,
+  receivedKey,
+  replicaKey,
+  type ReplicaRow,
+} from '../../index/schema/replica-rows.js';
+import { decodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
+import { orphanKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { decodeNumber } from '../../index/schema/work-rows.js';
+import { isDirectory } from '../../namespace/api/modes.js';
+import { dropContent } from '../../namespace/content/content.js';
+import { isChanging, SPOOL_SESSION } from '../../namespace/transactions/replica-set.js';
+import { attempt, inodeAt, pagesOf, rowsOf, type Reading } from '../survey/rows.js';
+import type { Census } from './encoding.js';
+import type { Findings, Repair } from './finding.js';
+import { dropRow } from './repairs.js';
+
+export async function checkReplicas(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
+  const receipts: Receipt[] = [];
+  for await (const replica of rowsOf(reading, TABLES.replica, decodeReplica)) {
+    await checkReplica(reading, findings, replica);
+    if (replica.receipt !== undefined) receipts.push(replica.receipt);
+  }
+  await checkReceived(reading, findings);
+  // A damaged row may be the one that refers to a spool or needs the bindings.
+  if (damaged.has(TABLES.replica)) return;
+  await checkSpools(reading, findings, new Set(receipts.flatMap(({ records, data }) => [records, data])));
+  if (receipts.every(({ phase }) => phase === 'staging')) await checkBindings(reading, findings);
+}
+
+async function checkReplica(reading: Reading, findings: Findings, replica: ReplicaRow): Promise<void> {
+  const { directory: ino, receipt } = replica;
+  const row = await inodeAt(reading, ino);
+  if (row === undefined || (row !== 'damaged' && !isDirectory(row.mode))) {
+    const message = `directory ${ino} is recorded as a replica, but does not exist`;
+    return findings.add('replica-stray', { ino }, message, 'the record is removed', dropRow(replicaKey(ino)));
+  }
+  if (receipt === undefined || receipt.phase === 'cleaning') return;
+  if (isChanging(replica) && !(await isLive(reading, receipt.before)))
+    findings.add('replica-transfer', { ino }, `replica ${ino} is being changed, but the snapshot of its old state is missing`);
+  if (receipt.phase === 'undoing') return;
+  for (const spool of [receipt.records, receipt.data]) {
+    if (spool === 0 || (await inodeAt(reading, spool)) !== undefined) continue;
+    const message = `the transfer into replica ${ino} has lost what it received (inode ${spool})`;
+    if (isChanging(replica)) return findings.add('replica-transfer', { ino }, message);
+    return findings.add('replica-transfer', { ino }, message, 'the transfer is discarded, and must be sent again', discard(ino, spool));
+  }
+}
+
+/** A damaged row counts, because its repair makes the snapshot live. */
+async function isLive({ view }: Reading, id: number): Promise<boolean> {
+  const key = snapshotKey(id);
+  const value = await view.get(key);
+  return value !== undefined && attempt(() => decodeSnapshot({ key, value }))?.deleted !== true;
+}
+
+function discard(directory: number, lost: number): Repair {
+  return async (change) => {
+    const key = replicaKey(directory);
+    const value = await change.get(key);
+    const now = value && decodeReplica({ key, value });
+    if (now?.receipt?.phase !== 'staging' || (await change.inode(lost)) !== undefined) return false;
+    change.put(key, encodeReplica({ ...now, receipt: undefined }));
+    return true;
+  };
+}
+
+async function checkReceived(reading: Reading, findings: Findings): Promise<void> {
+  for await (const { directory, snapshot } of rowsOf(reading, TABLES.received, decodeReceived)) {
+    if ((await reading.view.get(snapshotKey(snapshot))) !== undefined) continue;
+    const message = `a received state of directory ${directory} is recorded for snapshot ${snapshot}, which does not exist`;
+    const drop = dropRow(receivedKey(directory, snapshot));
+    // An earlier stage may have brought the snapshot back.
+    const repair: Repair = async (change) => (await change.get(snapshotKey(snapshot))) === undefined && drop(change);
+    findings.add('received-stray', {}, message, 'the record is removed', repair);
+  }
+}
+
+async function checkSpools(reading: Reading, findings: Findings, inUse: ReadonlySet<number>): Promise<void> {
+  const orphans = rowsOf(reading, TABLES.orphan, ({ key, value }) => ({ ino: parseNumberKey(key), session: decodeNumber(value) }));
+  for await (const { ino, session } of orphans) {
+    const row = session === SPOOL_SESSION && !inUse.has(ino) ? await inodeAt(reading, ino) : undefined;
+    // The rules for names report the mark of an inode that is missing or has a name.
+    if (typeof row !== 'object' || row.links > 0) continue;
+    const message = `inode ${ino} holds ${plural(row.allocatedBytes, 'byte')} of a transfer that no replica is receiving`;
+    findings.add('spool-stray', { ino }, message, 'the data is freed', async (change) => {
+      const now = await change.inode(ino);
+      if (now?.links !== 0) return false;
+      change.delete(orphanKey(ino));
+      change.deleteInode(ino);
+      change.count(-1, 0);
+      await dropContent(change, now);
+      return true;
+    });
+  }
+}
+
+/** A transfer may leave a binding for each of its files, so one finding covers a page of them. */
+async function checkBindings(reading: Reading, findings: Findings): Promise<void> {
+  for await (const rows of pagesOf(reading, tableRange(TABLES.binding, Number.MAX_SAFE_INTEGER))) {
+    if (rows.length === 0) continue;
+    const message = `${plural(rows.length, 'binding belongs', 'bindings belong')} to a transfer that has ended`;
+    findings.add('binding-stray', {}, message, 'they are removed', dropRows(rows.map(({ key }) => key)));
+  }
+}
+
+function dropRows(keys: readonly Buffer[]): Repair {
+  return async (change) => {
+    for (const key of keys) change.delete(key);
+    return true;
+  };
+}
