@@ -1,0 +1,116 @@
+/**
+ * The interface of a backup store: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the format.
+ *
+ * An address is that of a disk in a store (../../disk/s3/address.ts), and its credentials are found in the same way. Key derivation blocks
+ * the thread, so the work is divided. The daemon reads the header (`readStoreHeader`). The command makes or opens a key slot (keys.ts), and
+ * gives the daemon only the master key, with which the daemon creates or opens the store (open-store.ts).
+ */
+import * as v from 'valibot';
+import type { Clock, Random } from '../../base/async/clock.js';
+import { KEY_SLOTS_MAX, keySlotSchema } from '../../base/crypto/key-slot-format.js';
+import { integer, text, uuid } from '../../base/data/schemas.js';
+import type { Uuid } from '../../base/data/ids.js';
+import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
+import type { Incoming, Outgoing } from '../../namespace/api/replicas.js';
+
+/** The only object that is not sealed. It holds no secret. A store without slots is not encrypted. */
+export const storeHeaderSchema = v.object({
+  format: v.literal('ostraka-backup'),
+  version: integer(1),
+  id: uuid,
+  slots: v.pipe(v.array(keySlotSchema), v.maxLength(KEY_SLOTS_MAX)),
+});
+export type StoreHeader = v.InferOutput<typeof storeHeaderSchema>;
+
+/** What opens a store. `master` is secret, and is absent if the store is not encrypted. */
+export const storeKeySchema = v.object({ store: uuid, master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))) });
+export type StoreKey = v.InferOutput<typeof storeKeySchema>;
+
+export interface StoreOptions {
+  readonly address: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Ends every call on the store with ECANCELED. What was uploaded stays for the next transfer. */
+  readonly signal?: AbortSignal | undefined;
+  /** Is awaited before each piece of an upload or download, and so limits the bandwidth. It must resolve or reject when `signal` aborts. */
+  readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
+}
+
+/** A point in time. */
+export interface Point {
+  /** It is unique in the store, and higher for a point that was written later. */
+  readonly number: number;
+  readonly state: TreeState;
+  /** The pool that sent the tree, and its path there. */
+  readonly source: Uuid;
+  readonly path: string;
+  readonly finishedSeconds: number;
+  /** The nodes of the tree, and the sum of their sizes. */
+  readonly nodes: number;
+  readonly bytes: number;
+  /** What the transfer added to the store. */
+  readonly addedBytes: number;
+  readonly isFull: boolean;
+  readonly hasAccounts: boolean;
+}
+
+export interface IncomingOptions {
+  /** Users, keys and policies, in any encoding. They are sealed like the files. */
+  readonly accounts?: Buffer | undefined;
+}
+
+export interface Expired {
+  readonly removedPoints: number;
+  readonly freedBytes: number;
+  /** What was uploaded again to free sparse packs. */
+  readonly rewrittenBytes: number;
+  /** What nothing needs, but Object Lock still retains. A later call frees it. */
+  readonly retainedBytes: number;
+}
+
+export interface CheckOptions {
+  /** The default is all points. */
+  readonly points?: readonly Point[] | undefined;
+  /** If it is false, the check reads only the trees, and sees that the packs exist. The default is true. */
+  readonly readsData?: boolean | undefined;
+  /** Counts stored bytes. */
+  readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
+}
+
+export interface Checked {
+  /** The points that were checked, and those of them that do not restore completely. */
+  readonly points: number;
+  readonly damagedPoints: readonly number[];
+  readonly readBytes: number;
+  /** It is empty if every point restores. The list is bounded. */
+  readonly problems: readonly string[];
+}
+
+/**
+ * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full store), EBADMSG for an altered or
+ * missing object, and EBUSY if another machine is writing. `incoming` and `expire` must not overlap on one machine either.
+ */
+export interface BackupStore {
+  /** The bytes that this instance has sent and fetched. */
+  readonly traffic: { readonly sentBytes: number; readonly fetchedBytes: number };
+  /** Returns the points, oldest first. It leaves out a point whose manifest is damaged, which `check` reports. */
+  points(): Promise<Point[]>;
+  /** Returns the transfer that was interrupted last. `incoming` continues an equal one, and discards it for any other. */
+  interrupted(): Promise<Transfer | undefined>;
+  /** @throws OperatingError ESTALE unless a point from the same pool has the base; EALREADY if one has the target */
+  incoming(transfer: Transfer, options?: IncomingOptions): Promise<Incoming<Point>>;
+  /**
+   * Sends a point without a base. `path` lies within the point's tree. For a file, the tree is its directory with that entry alone.
+   * @throws OperatingError ENOENT or ENOTDIR for the path
+   */
+  outgoing(point: Point, path?: readonly string[]): Promise<Outgoing>;
+  accounts(point: Point): Promise<Buffer | undefined>;
+  /**
+   * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every transfer, also with no
+   * points. With `isThorough`, it frees whatever it can.
+   */
+  expire(points: readonly Point[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
+  check(options?: CheckOptions): Promise<Checked>;
+  /** Must follow the `close` of every `Incoming`. */
+  close(): void;
+}

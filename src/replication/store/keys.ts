@@ -1,0 +1,39 @@
+/** Makes and opens the key slot of a backup store. Argon2id blocks the thread, so only a command may call these, never a daemon. */
+import type { Clock, Random } from '../../base/async/clock.js';
+import { createSlot, openSlot } from '../../base/crypto/key-slots.js';
+import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
+import type { Secret } from '../../base/crypto/secret.js';
+import { newUuid } from '../../base/data/ids.js';
+import { refuse } from '../../base/errors.js';
+import type { StoreHeader, StoreKey } from './api.js';
+
+export const FORMAT_VERSION = 1;
+
+/** Returns what `createStore` needs. */
+export async function newStoreKey(
+  environment: { readonly clock: Clock; readonly random: Random },
+  secret: Secret | 'unencrypted',
+): Promise<{ readonly header: StoreHeader; readonly key: StoreKey }> {
+  const header = { format: 'ostraka-backup', version: FORMAT_VERSION, id: newUuid(environment.random) } as const;
+  if (secret === 'unencrypted') return { header: { ...header, slots: [] }, key: { store: header.id } };
+  if (secret.length === 0) refuse('EINVAL', 'the key of the backup is empty');
+  const keys = new PoolKeys(environment.random.bytes(KEY_BYTES));
+  const slot = await createSlot(environment, keys, header.id, { number: 1, kind: 'key-file', secret });
+  return { header: { ...header, slots: [slot] }, key: { store: header.id, master: keys.exportMaster().toString('hex') } };
+}
+
+/** @throws OperatingError ENOKEY if the store needs a secret; EACCES for a wrong one; EINVAL if the store has no key */
+export async function unlockStore({ id, slots }: StoreHeader, secret: Secret | undefined): Promise<StoreKey> {
+  if (slots.length === 0) {
+    // Otherwise someone who can write to the store could replace the header, and receive plaintext or supply forged files.
+    if (secret !== undefined)
+      refuse('EINVAL', 'a key was given, but the backup at this address is not encrypted', 'Check the address, or give no key.');
+    return { store: id };
+  }
+  if (secret === undefined) refuse('ENOKEY', 'the backup is encrypted', 'Give the key with which it was made.');
+  for (const slot of slots) {
+    const keys = await openSlot(slot, id, secret);
+    if (keys !== undefined) return { store: id, master: keys.exportMaster().toString('hex') };
+  }
+  return refuse('EACCES', 'wrong key for this backup', 'Give the key with which it was made. Nothing was changed.');
+}
