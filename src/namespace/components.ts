@@ -32,6 +32,7 @@ import { LockedFiles } from './files/locked-files.js';
 import { Unsaved } from './inodes/unsaved.js';
 import { Locker } from './locks/locker.js';
 import { PoolPaths } from './paths/pool-paths.js';
+import { PoolReplicas } from './replicas/pool-replicas.js';
 import { PoolSnapshots } from './snapshots/pool-snapshots.js';
 import { LinkedLocks } from './transactions/linked-locks.js';
 import { lockGuard } from './transactions/lock-guard.js';
@@ -69,6 +70,7 @@ export interface Components {
   readonly linkedLocks: LinkedLocks;
   readonly locker: Locker;
   readonly snapshots: PoolSnapshots;
+  readonly replicas: PoolReplicas;
   readonly paths: PoolPaths;
   readonly classes: PoolClasses;
 }
@@ -131,6 +133,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   return {
     objects,
     snapshots,
+    replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     lockedFiles,

@@ -194,3 +194,22 @@ export const CONVERT_EXTENTS_MAX = 32_768;
 export const CONVERT_SCAN_ROWS = 128;
 /** A conversion stops when less than this share of a class's capacity is free, so that it does not take the last room from writers. */
 export const CONVERT_FREE_SHARE = 0.02;
+
+/** The replicas of a pool. All rows stay in memory. */
+export const REPLICAS_MAX = 1000;
+
+/** The transfers that a pool receives at one time. Each holds two blobs in memory. */
+export const RECEIVERS_MAX = 4;
+
+/** A receiver leaves this many of SNAPSHOTS_MAX to the operator and the schedule. */
+export const SNAPSHOTS_FOR_OWN_USE = 256;
+
+/** Received changes that could not be applied, as on a full pool, are tried again after this time. */
+export const APPLY_RETRY_MS = 5000;
+
+/** A sender reads ahead until it holds this much data, which is two full blobs, or this many batches. */
+export const SEND_AHEAD_BYTES_MAX = 16 * MiB;
+export const SEND_AHEAD_BATCHES_MAX = 8;
+
+/** The concurrent reads of all senders. */
+export const SEND_READS_MAX = 8;

@@ -32,6 +32,7 @@ import type {
   RenameFlags,
 } from './api/namespace.js';
 import type { PathStore } from './api/path-store.js';
+import type { ReplicaStore } from './api/replicas.js';
 import type { SnapshotStore } from './api/snapshots.js';
 import type { PoolClasses } from './classes/pool-classes.js';
 import { createComponents, type Components } from './components.js';
@@ -76,6 +77,7 @@ export class PoolNamespace implements Namespace {
   /** The same files, addressed by path. */
   readonly paths: PathStore;
   readonly snapshots: SnapshotStore;
+  readonly replicas: ReplicaStore;
   readonly locker: Locker;
   readonly classes: PoolClasses;
   readonly #options: NamespaceOptions;
@@ -91,6 +93,7 @@ export class PoolNamespace implements Namespace {
       objects: this.objects,
       paths: this.paths,
       snapshots: this.snapshots,
+      replicas: this.replicas,
       locker: this.locker,
       classes: this.classes,
       pins: this.pins,
@@ -132,6 +135,7 @@ export class PoolNamespace implements Namespace {
     this.#components.background.run('cleanup after the previous daemon', cleared);
     if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
     this.#components.snapshots.resume();
+    this.replicas.resume();
     this.#components.background.run('survey of locks', this.#components.linkedLocks.start());
     this.packer.start();
     this.objects.keyMover.start(inherited !== undefined);
@@ -466,6 +470,7 @@ export class PoolNamespace implements Namespace {
     this.#components.scheduler.stop();
     this.packer.stop();
     this.#components.snapshots.close();
+    await this.replicas.pause();
     try {
       if (this.#options.index.writable) await this.syncAll();
     } finally {

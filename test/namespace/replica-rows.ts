@@ -15,6 +15,5 @@ export const receiptOf = (fields: Partial<Receipt>): Receipt => ({
   recovery: 0,
   promotes: false,
   before: 0,
-  snapshot: '',
   ...fields,
 });

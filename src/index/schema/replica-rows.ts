@@ -24,17 +24,20 @@ export const positionSchema = v.object({ count: whole, offset: whole, hash: whol
 
 /** How far the changes are applied. */
 const cursorSchema = v.object({
-  stage: v.picklist(['clear', 'records', 'sweep', 'done']),
-  /** The offsets of the next record and of its data in the spool. */
+  /** `clear` takes the live rows to the state from which the records begin. */
+  stage: v.picklist(['clear', 'records']),
+  /** The offset of the next record in the spool, the bytes of its content that are done, and the offset of the next data. */
   record: whole,
+  within: whole,
   data: whole,
   /** The inode of the last `node` or `update`, the inode that `keep` refers to, and the end of the content so far. */
   node: whole,
   base: whole,
   offset: whole,
-  /** The directory that holds inodes between two links, and the cookie up to which its entries stay. */
+  /** The size of that inode's extended attributes. */
+  xattrBytes: whole,
+  /** The directory that holds inodes between two links, or 0. */
   holding: whole,
-  swept: whole,
 });
 export type ApplyCursor = Infer<typeof cursorSchema>;
 
@@ -50,9 +53,15 @@ const receiptSchema = v.object({
   recovery: whole,
   /** The directory becomes an ordinary one afterwards. */
   promotes: flag,
-  /** From `applying` on: the snapshot that readers see, and the name of the one to take. */
+  /** The directory was made for this transfer. */
+  madeDirectory: v.optional(flag),
+  /** From `applying` on: the snapshot that readers see, and whether it outlasts the transfer. */
   before: whole,
-  snapshot: words,
+  keepsBefore: v.optional(flag),
+  /** The snapshot to which the stage `clear` returns. Without one, that stage empties the directory. */
+  reverts: v.optional(whole),
+  /** A snapshot of the live rows during the transfer, which serves as the base in place of `before`. */
+  work: v.optional(whole),
   cursor: v.optional(cursorSchema),
   /** Why the changes are being undone. */
   refusal: v.optional(words),
@@ -60,8 +69,8 @@ const receiptSchema = v.object({
 export type Receipt = Infer<typeof receiptSchema>;
 
 const replicaSchema = v.object({
-  /** The transfer that was published last, and when. */
-  holds: v.optional(v.object({ source: uuid, path: words, state: treeStateSchema, receivedSeconds: whole })),
+  /** The transfer that was published last, and when. `snapshot` has the same inodes as the live rows. */
+  holds: v.optional(v.object({ source: uuid, path: words, state: treeStateSchema, receivedSeconds: whole, snapshot: v.optional(whole) })),
   /** The directory was writable before, so its files may have names outside it. */
   adopted: flag,
   receipt: v.optional(receiptSchema),
@@ -99,11 +108,16 @@ export const receivedRange = (directory: number, limit: number): Range => keyOf(
 export const encodeReceived = ({ state }: ReceivedRow): Buffer => encodeJson(state);
 
 /** @throws DecodeError */
-export function decodeReceived({ key, value }: Row): ReceivedRow {
+export function parseReceivedKey(key: Uint8Array): Omit<ReceivedRow, 'state'> {
   const parsed = new KeyReader(key);
   const [directory, snapshot] = [parsed.number(), parsed.number()];
   parsed.end();
-  return { directory, snapshot, state: decodeJson(value, 'received state', treeStateSchema) };
+  return { directory, snapshot };
+}
+
+/** @throws DecodeError */
+export function decodeReceived({ key, value }: Row): ReceivedRow {
+  return { ...parseReceivedKey(key), state: decodeJson(value, 'received state', treeStateSchema) };
 }
 
 /** While changes are applied, this row holds the inode that a sender's id has in the base, or has been given since. */

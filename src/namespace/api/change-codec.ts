@@ -19,7 +19,6 @@ import { BUCKET_SETTINGS_BYTES_MAX, FILE_BYTES_MAX } from '../limits.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from './modes.js';
 import {
   type CarriedBucket,
-  type Change,
   CHANGE_DATA_BYTES_MAX,
   type NamePlace,
   type NodeAttributes,
@@ -30,8 +29,7 @@ import {
 
 /** The flags of an inode that travel with it. The others follow from its links, its extended attributes and its class. */
 export const CARRIED_FLAGS = INODE_IMPLICIT | INODE_LOCK_FLAGS | INODE_SOFT_RETENTION | INODE_ORDINARY_PATH;
-/** No record is longer. The list of 10,000 parts with their checksums is the largest field. */
-export const RECORD_BYTES_MAX = 720 * KiB;
+/** This has room for 10,000 parts with their checksums. No other field is as large. */
 const PARTS_BYTES_MAX = 700 * KiB;
 /** Version ids raise the receiver's counter of inode numbers, which must stay below 2^38. */
 const VERSION_MAX = 2 ** 37;
@@ -163,7 +161,7 @@ export function getBucket(reader: ByteReader): CarriedBucket {
   return bucket;
 }
 
-export function putChange(to: ByteWriter, change: Change): void {
+export function putChange(to: ByteWriter, change: ChangeRecord): void {
   to.u8(KINDS.indexOf(change.kind));
   if ('id' in change) to.varint(change.id);
   if ('place' in change) putPlace(to, change.place);
@@ -182,7 +180,7 @@ export function putChange(to: ByteWriter, change: Change): void {
 }
 
 /** The buffers of the result are views into the source. @throws DecodeError */
-export function getChange(reader: ByteReader): ChangeRecord {
+export function getChange(reader: ByteReader, dataBytesMax = CHANGE_DATA_BYTES_MAX): ChangeRecord {
   const kind = KINDS[reader.u8()];
   switch (kind) {
     case 'locate':
@@ -218,7 +216,7 @@ export function getChange(reader: ByteReader): ChangeRecord {
     case 'lost':
     case 'data': {
       const offset = upTo(reader, FILE_BYTES_MAX, 'offset');
-      const bytes = upTo(reader, Math.min(FILE_BYTES_MAX - offset, kind === 'data' ? CHANGE_DATA_BYTES_MAX : Infinity), 'length');
+      const bytes = upTo(reader, Math.min(FILE_BYTES_MAX - offset, kind === 'data' ? dataBytesMax : Infinity), 'length');
       check(bytes > 0, 'length');
       return { kind, offset, bytes };
     }

@@ -42,7 +42,7 @@ export interface BucketNames {
 }
 
 /** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
-function checkBucketName(name: string): void {
+export function checkBucketName(name: string): void {
   if (/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.\.|\.-|-\.|^\d+(\.\d+){3}$/.test(name)) return;
   const hint = 'Use 3 to 63 lower-case letters, digits, hyphens and dots. Begin and end each part between dots with a letter or a digit.';
   throw new ObjectError('InvalidBucketName', `"${name}" is not a valid bucket name`, hint);
@@ -99,7 +99,7 @@ export class BucketStore implements Buckets {
         await checkNotDeleted(change, owner);
         const ino = await this.#directoryFor(change, wanted, now);
         const isEmpty = (await directory(change, ino)).size === 0;
-        return this.#put(change, { ...(isEmpty ? versioned : plain), directory: ino, createdSeconds: now.seconds });
+        return this.putIn(change, { ...(isEmpty ? versioned : plain), directory: ino, createdSeconds: now.seconds });
       });
     const bucket = await (this.names?.claim(name, commit) ?? commit());
     if (bucket.versioning === versioned.versioning) return bucket;
@@ -129,7 +129,8 @@ export class BucketStore implements Buckets {
     return (await makeDirectory(change, { parent: ROOT_INO, name }, wanted.files ?? wanted.creator, now)).ino;
   }
 
-  #put(change: MetadataTransaction, bucket: Bucket): Bucket {
+  /** Writes a bucket's row in the caller's transaction. The caller has checked its name and its directory. */
+  putIn(change: MetadataTransaction, bucket: Bucket): Bucket {
     const row = encodeBucket(bucket);
     if (row.length > BUCKET_SETTINGS_BYTES_MAX)
       throw new ObjectError('MetadataTooLarge', `the settings of a bucket have at most ${BUCKET_SETTINGS_BYTES_MAX} bytes`);
@@ -167,7 +168,7 @@ export class BucketStore implements Buckets {
     const { changes, mountVersions } = this.#options;
     const current = (): Bucket => changes.checkBucket(bucket);
     const changed = (): Bucket => withVersioning(current(), wanted);
-    const commit = (): Promise<Bucket> => changes.run(async (change) => this.#put(change, changed()));
+    const commit = (): Promise<Bucket> => changes.run(async (change) => this.putIn(change, changed()));
     await this.#gainFeatures(changed());
     return current().versioning === changed().versioning ? commit() : mountVersions.prepare(current, commit);
   }
@@ -176,7 +177,7 @@ export class BucketStore implements Buckets {
     const { changes } = this.#options;
     return changes.run(async (change) => {
       await checkNotDeleted(change, owner);
-      return this.#put(change, { ...changes.checkBucket(bucket), owner });
+      return this.putIn(change, { ...changes.checkBucket(bucket), owner });
     });
   }
 
@@ -187,28 +188,33 @@ export class BucketStore implements Buckets {
       const settings = new Map(now.settings);
       if (value === undefined) settings.delete(name);
       else settings.set(name, value);
-      this.#put(change, { ...now, settings });
+      this.putIn(change, { ...now, settings });
     });
   }
 
   async delete(bucket: Bucket, keepFiles = false): Promise<void> {
-    const { changes, uploads, metadataStore } = this.#options;
+    const { changes, uploads } = this.#options;
     const attempt = async (change: MetadataTransaction, now: Time): Promise<boolean> => {
       // The retention of files that the mount has written ends with the bucket, so a bucket with Object Lock must be empty.
       if (changes.checkBucket(bucket).objectLock === true || !keepFiles) await this.#checkEmpty(bucket);
       if ((await change.scan(bucketVersionRange(bucket.directory, 1))).length > 0)
         throw new ObjectError('BucketNotEmpty', `the bucket "${bucket.name}" has older versions or delete markers`);
       if ((await change.scan(uploadRange(bucket.directory, 1))).length > 0) return false;
-      change.delete(bucketKey(bucket.name));
+      this.removeIn(change, bucket);
       if (bucket.madeDirectory && !keepFiles) await this.#removeDirectory(change, bucket, now);
-      change.onCommit(() => {
-        this.#byName.delete(bucket.name);
-        metadataStore.buckets.delete(bucket.directory);
-      });
       return true;
     };
     while (!(await changes.run(attempt))) await uploads.abortSome(bucket);
     await this.names?.release(bucket.name);
+  }
+
+  /** Deletes a bucket's row in the caller's transaction. */
+  removeIn(change: MetadataTransaction, { name, directory }: Bucket): void {
+    change.delete(bucketKey(name));
+    change.onCommit(() => {
+      this.#byName.delete(name);
+      this.#options.metadataStore.buckets.delete(directory);
+    });
   }
 
   /** The caller holds the lock and has written nothing, so the committed state is the transaction's. */

@@ -3,16 +3,14 @@
  * changes between their snapshots and the directories that are new or gone, so its cost follows what changed. Only a changed file with
  * several names, or one whose row does not lead to a name, needs a search of all entries.
  */
-import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
-import { pages } from '../../index/kv/pages.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
-import { changeKey, changeRange, parseChangeKey, savedRowKey } from '../../index/schema/snapshot-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { fileType, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Difference } from '../api/snapshots.js';
 import { DIFF_SEARCHED_FILES_MAX } from '../limits.js';
+import { changedKeys } from './changed-keys.js';
 import { hasChanged } from './comparison.js';
 import { lostPath, MoveOrder, type Lines } from './move-order.js';
 import { hintedName, Moves } from './moves.js';
@@ -80,23 +78,8 @@ class Differences {
     if (++this.#steps % STEP_ROWS === 0) await this.clock.yield();
   }
 
-  /** Yields the keys of a table that were written between the two states. */
-  async *#keys(table: number): AsyncGenerator<Buffer, void, undefined> {
-    const { view, moves } = this;
-    const first = moves.before.state.id;
-    for (let from = first; ;) {
-      const [next] = await view.scan(changeRange(from, moves.after.state.id, 1));
-      if (next === undefined) return;
-      const { id } = parseChangeKey(next.key);
-      const range = { start: changeKey(id, Buffer.of(table)), end: changeKey(id, Buffer.of(table + 1)), limit: STEP_ROWS };
-      for await (const rows of pages(view, range, this.clock))
-        for (const { key } of rows.map((row) => parseChangeKey(row.key)))
-          // A row that changed after several snapshots is listed under each of them.
-          if (id === first || (await view.scan({ start: savedRowKey(key, first), end: savedRowKey(key, id), limit: 1 })).length === 0)
-            yield key;
-      from = id + 1;
-      await this.#pause();
-    }
+  #keys(table: number): AsyncGenerator<Buffer, void, undefined> {
+    return changedKeys(this.view, this.clock, this.moves.before.state.id, this.moves.after.state.id, table);
   }
 
   async *#names(): AsyncGenerator<Changed, void, undefined> {

@@ -1,11 +1,15 @@
 /** The snapshots of one pool. This file creates, holds and deletes them, and connects the other parts of this folder. */
 import { Buffer } from 'node:buffer';
+import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Background } from '../../base/async/background.js';
-import { NAME_BYTES_MAX } from '../../base/limits.js';
+import { CHANGE_STEP_ROWS, NAME_BYTES_MAX } from '../../base/limits.js';
 import { isoTime } from '../../base/values/moment.js';
+import { pages } from '../../index/kv/pages.js';
+import { parseReceivedKey } from '../../index/schema/replica-rows.js';
 import { encodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
+import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type * as api from '../api/snapshots.js';
 import type { Space } from '../content/space.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
@@ -33,16 +37,30 @@ export type PoolSnapshotsOptions = RestoreParts & {
   readonly stopped: () => boolean;
 };
 
-/** A name is a directory in the mount, and a word on the command line. @throws OperatingError EINVAL */
+/** A name is a directory in the mount, and a word on the command line. */
+function isName(name: string): boolean {
+  return /^[^\s.-]([^]*\S)?$/.test(name) && !/[/\p{Cc}\p{Cs}]/u.test(name) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
+}
+
+/** @throws OperatingError EINVAL */
 function checkName(name: string): void {
-  if (/^[^\s.-]([^]*\S)?$/.test(name) && !/[/\p{Cc}\p{Cs}]/u.test(name) && Buffer.byteLength(name) <= NAME_BYTES_MAX) return;
+  if (isName(name)) return;
   throw new OperatingError('EINVAL', `"${name.slice(0, NAME_BYTES_MAX)}" is not a valid name for a snapshot`, {
     hint: `Use 1 to ${NAME_BYTES_MAX} bytes without slashes or control characters. Do not begin with a dot, a hyphen or a space.`,
   });
 }
 
+/** Abandons the transaction of a snapshot until a replica has one state again. */
+class ReplicaChanging extends OperatingError {
+  constructor() {
+    super('EBUSY', 'a replica is applying received changes');
+  }
+}
+
 export class PoolSnapshots implements api.SnapshotStore {
   onChange: api.SnapshotStore['onChange'];
+  /** Resolves when the received changes of a replica are applied, and rejects if that is not possible now. */
+  afterReplicaChange: () => Promise<void> = () => Promise.resolve();
   readonly #options: PoolSnapshotsOptions;
   readonly #set: SnapshotSet;
   readonly #release: SnapshotRelease;
@@ -89,11 +107,11 @@ export class PoolSnapshots implements api.SnapshotStore {
   }
 
   /** Runs a transaction, and tells the mount at its commit. */
-  async #announced(what: 'created' | 'deleted', body: (change: MetadataTransaction) => api.Snapshot): Promise<api.Snapshot> {
+  async #announced(what: 'created' | 'deleted', body: (change: MetadataTransaction) => Awaitable<api.Snapshot>): Promise<api.Snapshot> {
     let told: Promise<void> | undefined;
     // A deletion must not make a pool unreadable for the release that took the snapshot.
     const snapshot = await this.#options.changes.first(what === 'created' ? 'full-snapshots' : 'snapshots', async (change) => {
-      const changed = this.#put(change, body(change));
+      const changed = this.#put(change, await body(change));
       change.changesSnapshots = true;
       change.onCommit(() => {
         told = this.onChange?.(changed, what);
@@ -107,34 +125,67 @@ export class PoolSnapshots implements api.SnapshotStore {
   }
 
   async create(name: string, scheduled = false): Promise<api.Snapshot> {
-    const { activeInodes, scheduler, writeBack, clock, metadataStore, changes } = this.#options;
+    const { activeInodes, scheduler, writeBack, metadataStore } = this.#options;
     checkName(name);
     await writeBack.room();
     // The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written stays as committed.
     await scheduler.commitAll(activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting));
-    if (!metadataStore.features.has('snapshots')) await changes.first('snapshots', async () => undefined);
-    return this.#announced('created', (change) => {
-      if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
-      if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
-      return {
-        id: change.newIno(),
-        slot: change.newSnapshotSlot(),
-        name,
-        created: clock.now(),
-        heldUntilSeconds: 0,
-        scheduled,
-        deleted: false,
-        full: true,
-      };
+    // The live rows of a replica are a mixture of two states while received changes are applied.
+    for (;;)
+      try {
+        if (metadataStore.replicas.changing !== undefined) await this.afterReplicaChange();
+        return await this.#take((change) => {
+          if (metadataStore.replicas.changing !== undefined) throw new ReplicaChanging();
+          if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
+          if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
+          return this.#newRow(change, name, scheduled);
+        });
+      } catch (error) {
+        if (!(error instanceof ReplicaChanging)) throw error;
+      }
+  }
+
+  /**
+   * Takes a snapshot for a receiver, also while its replica changes and on a full pool. A number is appended to a name that is taken.
+   * @param more runs in the same transaction
+   */
+  createForReplica(wanted: string, more: (change: MetadataTransaction, snapshot: api.Snapshot) => void): Promise<api.Snapshot> {
+    const stem = isName(`${wanted}-${SNAPSHOTS_MAX}`) && isName(wanted) ? wanted : 'received';
+    return this.#take((change) => {
+      const taken = new Set(this.#set.live.map(({ name }) => name));
+      let name = stem;
+      for (let number = 2; taken.has(name); number++) name = `${stem}-${number}`;
+      const snapshot = this.#newRow(change, name, false);
+      more(change, snapshot);
+      return snapshot;
     });
   }
 
-  async delete(name: string): Promise<void> {
+  async #take(body: (change: MetadataTransaction) => api.Snapshot): Promise<api.Snapshot> {
+    const { metadataStore, changes } = this.#options;
+    if (!metadataStore.features.has('snapshots')) await changes.first('snapshots', async () => undefined);
+    return this.#announced('created', body);
+  }
+
+  #newRow(change: MetadataTransaction, name: string, scheduled: boolean): api.Snapshot {
+    const [id, slot, created] = [change.newIno(), change.newSnapshotSlot(), this.#options.clock.now()];
+    return { id, slot, name, created, heldUntilSeconds: 0, scheduled, deleted: false, full: true };
+  }
+
+  /** @param byReceiver true for the receiver that uses the snapshot */
+  async delete(name: string, byReceiver = false): Promise<void> {
+    const { metadataStore, clock } = this.#options;
     this.#existing(name);
-    await this.#announced('deleted', () => {
+    await this.#announced('deleted', async (change) => {
       const snapshot = this.#existing(name);
-      if (snapshot.heldUntilSeconds > this.#options.clock.now().seconds)
+      if (snapshot.heldUntilSeconds > clock.now().seconds)
         refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}`);
+      const { before, reverts, work } = metadataStore.replicas.changing?.receipt ?? {};
+      if (!byReceiver && [before, reverts, work].includes(snapshot.id))
+        refuse('EBUSY', `a replica needs the snapshot "${name}" while it applies received changes`, 'Try again later.');
+      if (metadataStore.features.has('replicas'))
+        for await (const rows of pages(change, tableRange(TABLES.received, CHANGE_STEP_ROWS)))
+          for (const { key } of rows) if (parseReceivedKey(key).snapshot === snapshot.id) change.delete(key);
       return { ...snapshot, deleted: true };
     });
   }

@@ -22,7 +22,8 @@ import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX, XATTR_TOTALS_M
 
 const CLASSES = ['user.', 'trusted.', 'security.'];
 
-function checkXattr(name: string): void {
+/** @throws OperatingError unless the name is valid */
+export function checkXattr(name: string): void {
   if (isAcl(name)) return;
   if (name.length > NAME_BYTES_MAX) refuse('ERANGE', `an attribute name of ${name.length} bytes is too long`);
   const prefix = CLASSES.find((start) => name.startsWith(start));

@@ -13,6 +13,8 @@ export class RandomChanges {
   constructor(
     private readonly namespace: Pool['namespace'],
     private readonly random: Random,
+    /** Returns the directory at which a path begins. */
+    private readonly top: () => Ino = () => ROOT,
   ) {}
 
   #pick<T>(list: readonly T[]): T {
@@ -24,7 +26,7 @@ export class RandomChanges {
   }
 
   async #place(): Promise<{ parent: Ino; name: string; ino: Ino; type: number }> {
-    for (let parent = ROOT; ;) {
+    for (let parent = this.top(); ;) {
       const name = this.#pick(['a', 'b', 'c', 'd', 'e']);
       const { ino = 0, type = 0 } = (await this.namespace.metadataStore.dirent(parent, name)) ?? {};
       if (type !== S_IFDIR || this.random.below(4) === 0) return { parent, name, ino, type };

@@ -1,0 +1,185 @@
+/** Applies one list of records to a replica, in bounded transactions. Each commits the cursor, so the next daemon can continue. */
+import { must } from '../../base/assert.js';
+import { isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { decodeOrder } from '../../index/schema/dirent-row.js';
+import { uploadRange } from '../../index/schema/object-rows.js';
+import { orderRange } from '../../index/schema/tables.js';
+import { bucketVersionRange } from '../../index/schema/version-rows.js';
+import { isDirectory } from '../api/modes.js';
+import type { Ino } from '../api/namespace.js';
+import type { Bucket } from '../api/object-store.js';
+import type { CarriedBucket, NodeId } from '../api/tree-changes.js';
+import { BUCKETS_MAX } from '../limits.js';
+import { checkBucketName } from '../objects/bucket-store.js';
+import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
+import { type ApplyPlan, ApplyStep } from './apply-step.js';
+import { asReceiver, changeReceipt, inconsistent, type ReceiverParts, receivingAt } from './receipts.js';
+import { goneName, holdingName } from './replica-links.js';
+import type { SpooledRecord } from './spool.js';
+
+/** A record can add as much again as CHANGE_STEP_BYTES, when it drops a file whose data a snapshot saves. */
+const STEP_BYTES = CHANGE_STEP_BYTES / 2;
+/** The work waits for the disks and the kernel after this many transactions, which bounds what is pending. */
+const UNSETTLED_STEPS_MAX = 64;
+/** A bucket whose name is taken gets the first free number up to this one appended. */
+const NAME_SUFFIX_MAX = 100;
+
+export class Application {
+  #steps = 0;
+
+  constructor(
+    private readonly parts: ReceiverParts,
+    private readonly plan: ApplyPlan,
+  ) {}
+
+  async apply(records: readonly SpooledRecord[]): Promise<void> {
+    for (let at = 0; at < records.length;) {
+      const { record, bytes } = must(records[at], 'a record');
+      if (record.kind !== 'bucket') at = await this.#step((step) => this.#applySome(step, records, at));
+      else {
+        await this.#bucket(record.id, record.bucket, bytes);
+        at++;
+      }
+    }
+  }
+
+  /** Returns the first record that is left. */
+  async #applySome(step: ApplyStep, records: readonly SpooledRecord[], first: number): Promise<number> {
+    for (let at = first; ; at++) {
+      const next = records[at];
+      if (next === undefined || next.record.kind === 'bucket') return at;
+      if (at > first && (at - first >= CHANGE_STEP_ROWS || step.change.entryBytes + next.bytes > STEP_BYTES)) return at;
+      if (!(await step.apply(next.record))) return at;
+      step.pass(next.bytes);
+    }
+  }
+
+  async #step<T>(body: (step: ApplyStep) => Promise<T>): Promise<T> {
+    const { parts, plan } = this;
+    const { metadataStore, changes, space } = parts;
+    parts.checkRunning();
+    if (!space.indexHasRoom) await parts.writeBack.room();
+    const result = await changes.commit(async (change, now) => {
+      asReceiver(change);
+      // The spool was charged for the data, and still counts.
+      change.quotas.enforced = false;
+      const step = new ApplyStep(parts, plan, change, now, must(receivingAt(metadataStore, plan.directory).receipt.cursor, 'a cursor'));
+      const value = await body(step);
+      changeReceipt(change, metadataStore, plan.directory, { cursor: step.cursor });
+      return value;
+    });
+    await (++this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock.yield());
+    return result;
+  }
+
+  /** A bucket has transactions of its own, because the other records see only committed buckets. */
+  async #bucket(id: NodeId, carried: CarriedBucket | undefined, bytes: number): Promise<void> {
+    const { buckets, metadataStore } = this.parts;
+    const directory = await this.#step(async (step) => (await step.links.directory(await step.inoOf(id))).ino);
+    const present = metadataStore.buckets.get(directory);
+    if (carried === undefined) return this.#endBucket(present, async (step) => step.pass(bytes));
+    const put = (name: string): Promise<void> =>
+      this.#step(async (step) => {
+        if (present === undefined) await this.#checkNewBucket(step, directory, name);
+        else if (present.versioning !== undefined && carried.versioning === undefined) await this.#checkUnused(step, present);
+        buckets.putIn(step.change, { ...carried, name, directory });
+        step.pass(bytes);
+      });
+    if (present !== undefined) return put(present.name);
+    checkBucketName(carried.name);
+    for (let suffix = 1; suffix <= NAME_SUFFIX_MAX; suffix++) {
+      const name = suffix === 1 ? carried.name : `${carried.name.slice(0, 59).replace(/[.-]+$/, '')}-${suffix}`;
+      if (!(await this.#frees(name))) continue;
+      try {
+        await (buckets.names?.claim(name, () => put(name)) ?? put(name));
+      } catch (error) {
+        if (isErrno(error, 'EEXIST')) continue;
+        throw error;
+      }
+      if (suffix > 1)
+        this.plan.note(
+          `The bucket "${carried.name}" is called "${name}" here, because its name is taken. Its policy still uses the old name.`,
+        );
+      return;
+    }
+    refuse('EEXIST', `no name is free for the bucket "${carried.name}"`);
+  }
+
+  /** Returns true if a name is free, after it has ended a bucket of that name whose directory the changes have removed. */
+  async #frees(name: string): Promise<boolean> {
+    const { buckets, metadataStore } = this.parts;
+    const other = buckets.get(name);
+    if (other === undefined) return true;
+    const holding = receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
+    if ((await metadataStore.dirent(holding, goneName(other.directory))) === undefined) return false;
+    await this.#endBucket(other);
+    return true;
+  }
+
+  async #checkNewBucket({ change }: ApplyStep, directory: Ino, name: string): Promise<void> {
+    const { buckets } = this.parts.metadataStore;
+    if (this.parts.buckets.get(name) !== undefined) refuse('EEXIST', `the bucket "${name}" exists`);
+    if (buckets.size >= BUCKETS_MAX) refuse('E2BIG', `the stream has too many buckets; a pool has at most ${BUCKETS_MAX}`);
+    const other = (await bucketAround(change, buckets, directory)) ?? (await bucketWithin(change, buckets, directory));
+    if (other !== undefined)
+      throw new OperatingError(
+        'EINVAL',
+        `the stream's bucket "${name}" would overlap the bucket "${other.name}", and buckets cannot be nested`,
+        {
+          hint: 'Receive into a directory that is in no bucket.',
+        },
+      );
+  }
+
+  async #checkUnused({ change }: ApplyStep, { name, directory }: Bucket): Promise<void> {
+    if ((await change.scan(bucketVersionRange(directory, 1))).length > 0) inconsistent(`it leaves versions in the bucket "${name}"`);
+    if ((await change.scan(uploadRange(directory, 1))).length > 0)
+      refuse(
+        'ENOTEMPTY',
+        `the transfer ends the bucket "${name}", which has unfinished uploads`,
+        'Abort them with "ostraka upload abort".',
+      );
+  }
+
+  async #endBucket(bucket: Bucket | undefined, more?: (step: ApplyStep) => Promise<void>): Promise<void> {
+    const { buckets, changes } = this.parts;
+    await this.#step(async (step) => {
+      if (bucket !== undefined) {
+        await this.#checkUnused(step, bucket);
+        buckets.removeIn(step.change, bucket);
+      }
+      await more?.(step);
+    });
+    if (bucket === undefined || buckets.names === undefined) return;
+    await changes.settled();
+    await buckets.names.release(bucket.name);
+  }
+
+  /** Follows the last record. It destroys what is left in the holding directory, and then that. */
+  async sweep(): Promise<void> {
+    const { metadataStore } = this.parts;
+    while (receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding !== 0) {
+      const bucket = await this.#step((step) => this.#sweepSome(step));
+      if (bucket !== undefined) await this.#endBucket(bucket);
+    }
+  }
+
+  /** Stops at the directory of a bucket, and returns that bucket. */
+  async #sweepSome(step: ApplyStep): Promise<Bucket | undefined> {
+    const { change, links } = step;
+    const entries = (await change.scan(orderRange(links.holding, 0, CHANGE_STEP_ROWS))).map(({ value }) => decodeOrder(value));
+    for (const { ino } of entries) {
+      const bucket = this.parts.metadataStore.buckets.get(ino);
+      if (bucket !== undefined || change.entryBytes > STEP_BYTES) return bucket;
+      const row = await links.row(ino);
+      if (isDirectory(row.mode) && row.size > 0) inconsistent('it removes a directory that is not empty');
+      await step.drop(row, await links.release(row));
+    }
+    if (entries.length > 0) return undefined;
+    const row = await links.row(links.holding);
+    await step.drop(row, await links.remove(row, { kind: 'name', parent: this.plan.directory, name: holdingName(row.ino) }));
+    links.holding = 0;
+    return undefined;
+  }
+}

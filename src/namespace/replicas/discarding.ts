@@ -1,0 +1,36 @@
+/** Ends a transfer, and frees its spool. That works on a full pool. */
+import { ignoreFailure } from '../../base/errors.js';
+import { changedInode } from '../../index/schema/inode-row.js';
+import type { Ino } from '../api/namespace.js';
+import { nameOf } from '../transactions/entry-names.js';
+import { grown } from '../tree/directories.js';
+import { asReceiver, putReplica, type ReceiverParts, receivingAt } from './receipts.js';
+
+/** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
+export async function discardReceipt(parts: ReceiverParts, directory: Ino, promotes: boolean): Promise<void> {
+  const { metadataStore, activeInodes } = parts;
+  const { receipt, ...row } = receivingAt(metadataStore, directory);
+  await metadataStore.cleanUp(async (change) => {
+    asReceiver(change);
+    change.quotas.enforced = false;
+    for (const ino of [receipt.records, receipt.data]) {
+      const file = await change.inode(ino);
+      if (file !== undefined) await activeInodes.removeOrphan(change, file);
+    }
+    putReplica(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
+  });
+  if (row.holds === undefined && receipt.madeDirectory === true) await removeIfEmpty(parts, directory).catch(ignoreFailure);
+}
+
+function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverParts, directory: Ino): Promise<void> {
+  return changes.run(async (change, now) => {
+    const row = await change.inode(directory);
+    if (row?.size !== 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) return;
+    const [name, above] = [await nameOf(change, row), await change.inode(row.parent)];
+    const entry = name === undefined ? undefined : await change.dirent(row.parent, name);
+    if (name === undefined || above === undefined || entry === undefined) return;
+    change.deleteDirent(row.parent, name, entry);
+    change.putInode(grown(above, -1, -1, now));
+    await activeInodes.remove(change, changedInode(row, { ctime: now }));
+  });
+}

@@ -1,0 +1,161 @@
+/** Turns the changes that a listing pushes into batches that a caller pulls, and reads the data of some batches in advance. */
+import { must } from '../../base/assert.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
+import {
+  type Change,
+  CHANGE_DATA_BYTES_MAX,
+  type NamePlace,
+  type Resumption,
+  type StructureChange,
+  type VersionPlace,
+} from '../api/tree-changes.js';
+import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
+import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
+import { type ExtentRead, ExtentReads, type ReadParts } from './extent-reads.js';
+import type { ChangeSink } from './tree-diff.js';
+
+/** A batch ends at either size. */
+const BATCH_BYTES = 1 * MiB;
+const BATCH_ITEMS = 512;
+
+type Link = NamePlace | VersionPlace;
+type Item = Change | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
+
+interface Batch {
+  readonly items: Item[];
+  readonly reads: ExtentReads;
+  bytes: number;
+  done?: Promise<void>;
+}
+
+/** Returns the bytes that a change adds to a batch, if they can be many. */
+function weightOf(change: StructureChange): number {
+  if ('attributes' in change) return change.attributes.parts.length + change.attributes.target.length;
+  return change.kind === 'xattr' ? (change.value?.length ?? 0) : change.kind === 'bucket' ? BATCH_BYTES : 0;
+}
+
+export class ReadAhead implements ChangeSink {
+  readonly #ready: Batch[] = [];
+  #readyBytes = 0;
+  #open: Batch;
+  #isListed = false;
+  #isCancelled = false;
+  /** The listing waits only while batches are ready, and the caller only while none is. */
+  #wake: (() => void) | undefined;
+
+  /** @param unreadable returns the error for a file whose data cannot be read */
+  constructor(
+    private readonly parts: ReadParts,
+    private readonly resumption: Resumption,
+    private readonly unreadable: (place: Link, cause: OperatingError) => Promise<OperatingError>,
+  ) {
+    this.#open = this.#newBatch();
+  }
+
+  /** Runs the listing, which must push into this object, and yields its changes. */
+  async *batches(list: () => Promise<void>): AsyncGenerator<readonly Change[], void, undefined> {
+    const listing = list().finally(() => {
+      this.#isListed = true;
+      this.#seal();
+    });
+    listing.catch(ignoreFailure);
+    try {
+      for (let batch = await this.#next(); batch !== undefined; batch = await this.#next()) yield* this.#changesOf(batch);
+      await listing;
+    } finally {
+      this.#isCancelled = true;
+      this.#wake?.();
+      await listing.catch(ignoreFailure);
+      for (const { done } of this.#ready) await done;
+    }
+  }
+
+  add(change: StructureChange): Promise<void> | undefined {
+    if (!this.resumption.needs(change)) return this.#room();
+    this.#open.items.push(change);
+    this.#open.bytes += weightOf(change);
+    return this.#room();
+  }
+
+  async content(file: SavedFile, base: SavedFile | undefined, place: Link): Promise<void> {
+    const { metadataStore } = this.parts;
+    for (let at = this.resumption.contentOffset; at < file.row.size; await this.#room())
+      at = await metadataStore.exclusively(async () => {
+        const { pieces, end } = await piecesFrom(metadataStore.index, file, base, at);
+        for (const piece of pieces) {
+          if (piece.offset > at && this.#open.bytes >= BATCH_BYTES) return piece.offset;
+          await this.#addPiece(piece, place);
+        }
+        return end;
+      });
+  }
+
+  async #addPiece(piece: Piece, place: Link): Promise<void> {
+    const open = this.#open;
+    const { offset, bytes } = piece;
+    const last = open.items.at(-1);
+    if (piece.kind === 'keep' && last?.kind === 'keep' && last.offset + last.bytes === offset)
+      open.items[open.items.length - 1] = { ...last, bytes: last.bytes + bytes };
+    else if (piece.kind === 'keep') open.items.push(piece);
+    else if (piece.kind === 'blob' && piece.blob === GIVEN_UP) open.items.push({ kind: 'lost', offset, bytes });
+    else {
+      open.items.push({ kind: 'read', read: await open.reads.add(piece), place });
+      open.bytes += bytes;
+    }
+  }
+
+  #newBatch(): Batch {
+    return { items: [], reads: new ExtentReads(this.parts), bytes: 0 };
+  }
+
+  #seal(): void {
+    const batch = this.#open;
+    this.#open = this.#newBatch();
+    batch.done = batch.reads.run();
+    this.#ready.push(batch);
+    this.#readyBytes += batch.bytes;
+    this.#wake?.();
+  }
+
+  #room(): Promise<void> | undefined {
+    if (this.#isCancelled) throw new OperatingError('ECANCELED', 'the transfer has ended');
+    if (this.#open.bytes < BATCH_BYTES && this.#open.items.length < BATCH_ITEMS) return undefined;
+    this.#seal();
+    return this.#until(() => this.#isCancelled || (this.#readyBytes < SEND_AHEAD_BYTES_MAX && this.#ready.length < SEND_AHEAD_BATCHES_MAX));
+  }
+
+  async #until(holds: () => boolean): Promise<void> {
+    while (!holds()) await new Promise<void>((wake) => (this.#wake = wake));
+  }
+
+  async #next(): Promise<Batch | undefined> {
+    await this.#until(() => this.#isListed || this.#ready.length > 0);
+    await this.#ready[0]?.done;
+    const batch = this.#ready.shift();
+    this.#readyBytes -= batch?.bytes ?? 0;
+    this.#wake?.();
+    return batch;
+  }
+
+  async *#changesOf({ items }: Batch): AsyncGenerator<readonly Change[], void, undefined> {
+    let [changes, bytes] = [[] as Change[], 0];
+    for (const item of items) {
+      if (item.kind !== 'read') {
+        changes.push(item);
+        continue;
+      }
+      const result = must(item.read.result, 'the reads of a batch have ended');
+      if (result instanceof OperatingError) throw await this.unreadable(item.place, result);
+      for (let at = 0; at < result.length; at += CHANGE_DATA_BYTES_MAX) {
+        const data = result.subarray(at, at + CHANGE_DATA_BYTES_MAX);
+        changes.push({ kind: 'data', offset: item.read.extent.offset + at, bytes: data.length, data });
+        if ((bytes += data.length) < BATCH_BYTES) continue;
+        yield changes;
+        [changes, bytes] = [[], 0];
+      }
+    }
+    if (changes.length > 0) yield changes;
+  }
+}

@@ -1,0 +1,69 @@
+/** Writes the rows of replicas, and defines what the parts of a receiver share. */
+import { must } from '../../base/assert.js';
+import type { Clock } from '../../base/async/clock.js';
+import type { BufferPool } from '../../base/data/buffers.js';
+import { OperatingError } from '../../base/errors.js';
+import { encodeReplica, type Receipt, replicaKey, type ReplicaRow } from '../../index/schema/replica-rows.js';
+import type { Storage } from '../../storage/api/storage.js';
+import type { Ino } from '../api/namespace.js';
+import type { BlobWriter } from '../content/blob-writer.js';
+import type { Space } from '../content/space.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import type { BucketStore } from '../objects/bucket-store.js';
+import type { ObjectChanges } from '../objects/object-changes.js';
+import type { Packer } from '../packing/packer.js';
+import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
+import { exemptFromLocks } from '../transactions/lock-changes.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Xattrs } from '../tree/xattrs.js';
+import type { WriteBack } from '../write/write-back.js';
+import type { ReadParts } from './extent-reads.js';
+
+export interface ReceiverParts extends ReadParts {
+  readonly storage: Storage;
+  readonly clock: Clock;
+  readonly changes: ObjectChanges;
+  readonly buckets: BucketStore;
+  readonly snapshots: PoolSnapshots;
+  readonly activeInodes: ActiveInodes;
+  readonly xattrs: Xattrs;
+  readonly packer: Packer;
+  readonly space: Space;
+  readonly writer: BlobWriter;
+  readonly writeBack: Pick<WriteBack, 'room'>;
+  /** Buffers of the size of a blob. */
+  readonly windows: BufferPool;
+  /** @throws OperatingError ECANCELED once the daemon stops or hands over */
+  readonly checkRunning: () => void;
+}
+
+/** Refuses changes that no sender makes. */
+export function inconsistent(what: string): never {
+  throw new OperatingError('EBADMSG', `the stream does not fit the files that it is applied to: ${what}`);
+}
+
+/** Lets a transaction write into a replica. The sender has kept the versions and enforced the locks. */
+export function asReceiver(change: MetadataTransaction): void {
+  change.skipVersioning();
+  exemptFromLocks(change, 'replica');
+}
+
+/** Writes the row of a replica; undefined makes the directory an ordinary one. */
+export function putReplica(change: MetadataTransaction, { replicas }: MetadataStore, directory: Ino, row: ReplicaRow | undefined): void {
+  if (row === undefined) change.delete(replicaKey(directory));
+  else change.put(replicaKey(directory), encodeReplica(row));
+  change.onCommit(() => replicas.set(directory, row));
+}
+
+/** Returns the committed row of a replica that has a receipt. */
+export function receivingAt({ replicas }: MetadataStore, directory: Ino): ReplicaRow & { readonly receipt: Receipt } {
+  const row = must(replicas.get(directory), 'a replica stays while it receives');
+  return { ...row, receipt: must(row.receipt, 'a receipt stays while it is used') };
+}
+
+/** A transaction may call this only once. */
+export function changeReceipt(change: MetadataTransaction, metadataStore: MetadataStore, directory: Ino, changes: Partial<Receipt>): void {
+  const row = receivingAt(metadataStore, directory);
+  putReplica(change, metadataStore, directory, { ...row, receipt: { ...row.receipt, ...changes } });
+}

@@ -1,0 +1,202 @@
+/** The receiving end of one transfer. It makes the directory a replica, spools the changes, and hands them over for publication. */
+import { must } from '../../base/assert.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
+import { INODE_LOCK_FLAGS, INODE_ORDINARY_PATH, INODE_SOFT_RETENTION, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
+import type { Receipt } from '../../index/schema/replica-rows.js';
+import type { Ino } from '../api/namespace.js';
+import type { Incoming, Received, ReceiveOptions } from '../api/replicas.js';
+import type { Snapshot } from '../api/snapshots.js';
+import { type Change, isSamePosition, type Position, START } from '../api/tree-changes.js';
+import { REPLICAS_MAX, SNAPSHOTS_FOR_OWN_USE, SNAPSHOTS_MAX } from '../limits.js';
+import { makeDirectory } from '../objects/key-tree.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { overQuota } from '../transactions/quotas.js';
+import { checkName } from '../tree/directories.js';
+import { type Admission, admit, checkPlace, checkUnchanged } from './admission.js';
+import { discardReceipt } from './discarding.js';
+import { newCursor, Publication } from './publication.js';
+import { asReceiver, changeReceipt, putReplica, type ReceiverParts, receivingAt } from './receipts.js';
+import { newSpoolFile, spoolRow, SpoolWriter } from './spool.js';
+import { pathText } from './tree-states.js';
+
+/** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
+const ROW_BYTES_PER_RECORD_BYTE = 8;
+
+export interface ReceiverHost {
+  /** Runs `begin` once no other replica changes, and then the publication. */
+  publish(publication: Publication, begin: () => Promise<void>): Promise<void>;
+  /** Is called when the receiver is closed. */
+  release(): void;
+}
+
+/** Returns the features of a pool that a change needs, beyond `s3`, which the ETag of any file needs. */
+function featuresOf(change: Change): OptionalFeature[] {
+  if (change.kind === 'lost') return ['lost-data'];
+  const bucket = change.kind === 'bucket' ? change.bucket : undefined;
+  const { flags = 0, lockedUntilMs = 0, version = 0 } = 'attributes' in change ? change.attributes : {};
+  const locks = bucket?.objectLock === true || (flags & INODE_LOCK_FLAGS) !== 0 || lockedUntilMs !== 0;
+  const versions = bucket?.versioning !== undefined || (flags & (INODE_SOFT_RETENTION | INODE_ORDINARY_PATH)) !== 0 || version !== 0;
+  return [...(locks ? ['locks' as const] : []), ...(versions ? ['versions' as const] : [])];
+}
+
+function checkSnapshotRoom({ snapshots }: ReceiverParts): void {
+  if (snapshots.all().length >= SNAPSHOTS_MAX - SNAPSHOTS_FOR_OWN_USE)
+    refuse('ENOSPC', `the pool has ${snapshots.all().length} snapshots, and receives no more`, 'Delete some snapshots.');
+}
+
+/** Returns the directory after it has made the missing ones on its path. */
+async function directoryFor(
+  change: MetadataTransaction,
+  parts: ReceiverParts,
+  path: readonly string[],
+): Promise<{ top: InodeRow; isMade: boolean }> {
+  let [top, depth] = [must(await change.inode(ROOT_INO), 'the root'), 0];
+  for (let entry; depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined; depth++)
+    top = (await change.inode(entry.ino)) ?? refuse('EIO', `inode ${entry.ino} is missing`);
+  await checkPlace(parts.metadataStore, pathText(path), top, depth === path.length);
+  for (const name of path.slice(depth)) {
+    checkName(name);
+    top = await makeDirectory(change, { parent: top.ino, name }, top, parts.clock.now());
+  }
+  return { top, isMade: depth < path.length };
+}
+
+/** Returns true if the directory has an interrupted transfer that the sender continues. @throws OperatingError ESTALE */
+function resumes({ metadataStore }: ReceiverParts, { transfer, from, path }: ReceiveOptions, receipt: Receipt | undefined): boolean {
+  const isSame = receipt?.transfer.target.id === transfer.target.id && receipt.transfer.base?.id === transfer.base?.id;
+  // A recovered index may refer to a spool that was freed since (I14).
+  const position =
+    isSame && receipt.transfer.source === transfer.source && receipt.recovery === metadataStore.changesMin ? receipt.position : undefined;
+  if (from === 'any' || isSamePosition(from, position ?? START)) return position !== undefined;
+  if (isSamePosition(from, START)) return false;
+  const why = position === undefined ? 'has no interrupted transfer of that snapshot' : 'has stopped at another point';
+  return refuse('ESTALE', `the stream resumes a transfer, but ${pathText(path)} ${why}`, 'Send the whole stream.');
+}
+
+/** Gives the directory a receipt, unless it continues the one that it has. */
+async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined): Promise<Ino> {
+  const { metadataStore, changes, writeBack } = parts;
+  const old = found && metadataStore.replicas.get(found.ino)?.receipt;
+  if (resumes(parts, options, old) && found !== undefined) return found.ino;
+  if (found !== undefined && old !== undefined) await discardReceipt(parts, found.ino, false);
+  await writeBack.room();
+  return changes.first('replicas', async (change) => {
+    const { top, isMade } = await directoryFor(change, parts, options.path);
+    const replica = metadataStore.replicas.get(top.ino);
+    if (replica?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
+      refuse('EBUSY', `${pathText(options.path)} has just changed`);
+    if (replica === undefined && metadataStore.replicas.size >= REPLICAS_MAX)
+      refuse('ENOSPC', `a pool has at most ${REPLICAS_MAX} replicas`);
+    const spool = { records: newSpoolFile(change, top), data: newSpoolFile(change, top) };
+    const start = { position: START, recovery: metadataStore.changesMin, promotes: false, before: 0, madeDirectory: isMade };
+    const receipt = { transfer: options.transfer, phase: 'staging', ...spool, ...start } as const;
+    const adopted = top.size > 0 || options.transfer.base !== undefined;
+    putReplica(change, metadataStore, top.ino, { directory: top.ino, adopted, ...replica, receipt });
+    return top.ino;
+  });
+}
+
+export class Receiver implements Incoming<Received> {
+  readonly position: Position;
+  readonly #spool: SpoolWriter;
+  /** The inodes that the changes so far add, less those that they remove. */
+  #inodes = 0;
+  #isClosed = false;
+
+  private constructor(
+    private readonly parts: ReceiverParts,
+    private readonly options: ReceiveOptions,
+    readonly directory: Ino,
+    private readonly host: ReceiverHost,
+  ) {
+    this.#spool = new SpoolWriter(parts, directory);
+    this.position = this.#spool.position;
+  }
+
+  /** @param found the directory, if it exists */
+  static async open(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined, host: ReceiverHost): Promise<Receiver> {
+    const { metadataStore } = parts;
+    const shown = pathText(options.path);
+    checkSnapshotRoom(parts);
+    if (found !== undefined) await metadataStore.exclusively(() => checkPlace(metadataStore, shown, found, true));
+    const { base, discards } = await admit(metadataStore, options, found);
+    // The check is repeated at the end, but a refusal should not wait for the whole stream.
+    if (found !== undefined && base !== undefined && !discards) await checkUnchanged(parts, shown, found.ino, base);
+    return new Receiver(parts, options, await openReceipt(parts, options, found), host);
+  }
+
+  async add(changes: readonly Change[]): Promise<void> {
+    const { metadataStore, checkRunning } = this.parts;
+    checkRunning();
+    for (const change of changes) {
+      for (const feature of featuresOf(change)) if (!metadataStore.features.has(feature)) await this.#gain(feature);
+      if (change.kind === 'node' && change.base !== change.id) this.#inodes++;
+      else if (change.kind === 'unlink' && change.isGone) this.#inodes--;
+      await this.#spool.add(change);
+    }
+    const { quota } = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.data);
+    if (this.#inodes > metadataStore.quotas.room(quota).inodes) throw overQuota(quota, 'no more inodes');
+  }
+
+  #gain(feature: OptionalFeature): Promise<void> {
+    return this.parts.changes.first(feature, async () => undefined);
+  }
+
+  async finish(onProgress?: (fraction: number) => void): Promise<Received> {
+    await this.#spool.end();
+    const publication = Object.assign(new Publication(this.parts, this.directory), { onProgress });
+    await this.host.publish(publication, () => this.#begin());
+    if (publication.refusal !== undefined) throw publication.refusal;
+    return { snapshot: must(publication.published, 'a transfer is published or refused'), notes: [...publication.notes] };
+  }
+
+  /** Makes readers see a snapshot of the present state, so that the live rows may change. */
+  async #begin(): Promise<void> {
+    const { parts, options, directory } = this;
+    const { metadataStore, snapshots, writeBack } = parts;
+    const { holds, adopted, receipt } = receivingAt(metadataStore, directory);
+    checkSnapshotRoom(parts);
+    await writeBack.room(ROW_BYTES_PER_RECORD_BYTE * (await spoolRow(metadataStore, receipt.records)).size);
+    if (!metadataStore.features.has('s3')) await this.#gain('s3');
+    const admission = await admit(metadataStore, options, await metadataStore.inode(directory));
+    const { base, discards } = admission;
+    if (base !== undefined && !discards) await checkUnchanged(parts, pathText(options.path), directory, base);
+    const same = adopted ? (discards ? undefined : base?.id) : holds?.snapshot;
+    const last = (): Snapshot | undefined => snapshots.all().find(({ id }) => id === same);
+    if (last() === undefined)
+      await snapshots.createForReplica(discards ? 'before-receive' : 'receiving', (change, before) =>
+        this.#start(change, admission, before, discards),
+      );
+    else
+      await parts.changes.run(async (change) =>
+        this.#start(change, admission, last() ?? refuse('EBUSY', 'a snapshot has just been deleted'), true),
+      );
+  }
+
+  #start(change: MetadataTransaction, { base, discards }: Admission, before: Snapshot, keepsBefore: boolean): void {
+    const { transfer, promote = false } = this.options;
+    asReceiver(change);
+    changeReceipt(change, this.parts.metadataStore, this.directory, {
+      phase: 'applying',
+      before: before.id,
+      keepsBefore,
+      reverts: discards ? base?.id : undefined,
+      promotes: promote,
+      cursor: newCursor(discards || transfer.base === undefined ? 'clear' : 'records'),
+    });
+  }
+
+  async close(): Promise<void> {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    const { metadataStore, changes } = this.parts;
+    await this.#spool.close();
+    // A transfer that has brought nothing leaves nothing.
+    const receipt = metadataStore.replicas.get(this.directory)?.receipt;
+    if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START))
+      await discardReceipt(this.parts, this.directory, false).catch(ignoreFailure);
+    await changes.settled().catch(ignoreFailure);
+    this.host.release();
+  }
+}

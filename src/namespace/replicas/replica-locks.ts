@@ -1,0 +1,36 @@
+/** Decides which of a replica's locks hold against received changes (I12). */
+import type { Time } from '../../base/async/clock.js';
+import { INODE_COMPLIANCE, INODE_HIDDEN, INODE_LOCK_FLAGS, INODE_SOFT_RETENTION, type InodeRow } from '../../index/schema/inode-row.js';
+import { LockError, protectionOf, toMs } from '../api/locks.js';
+
+/**
+ * - `compliance`: a sender may have lifted any lock, except a retention in compliance mode.
+ * - `all`: the changes discard what was written in this pool.
+ * - `none`: the changes undo others that no reader has seen.
+ */
+export type KeptLocks = 'all' | 'compliance' | 'none';
+
+/** Such a retention lets the mount change a current file, and a receiver then replaces the inode. */
+const isSoft = ({ flags }: InodeRow): boolean => (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
+
+/** @param next the changed row, or undefined if the inode is destroyed @throws LockError */
+export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | undefined, now: Time): void {
+  if (kept === 'none') return;
+  const isRetained = (file: InodeRow): boolean => (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > toMs(now);
+  if (
+    isRetained(row) &&
+    !isSoft(row) &&
+    (next === undefined || !isRetained(next) || next.lockedUntilMs < row.lockedUntilMs || isSoft(next))
+  )
+    throw new LockError(
+      `the transfer would remove or unlock a file that is retained in compliance mode until ${new Date(row.lockedUntilMs).toISOString()}`,
+      'Compare the clocks of both machines, or receive into another directory.',
+    );
+  const protection = kept === 'all' ? protectionOf(row, toMs(now)) : undefined;
+  const keepsLock = next !== undefined && (row.flags & ~next.flags & INODE_LOCK_FLAGS) === 0 && next.lockedUntilMs >= row.lockedUntilMs;
+  if (protection !== undefined && !keepsLock)
+    throw new LockError(
+      `the transfer would remove or unlock a file that ${protection}`,
+      'Lift the lock, or receive into another directory.',
+    );
+}

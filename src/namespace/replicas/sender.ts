@@ -1,0 +1,146 @@
+/** The sending end of a transfer. It reads only snapshots, so it needs no lock for long and works on a read-only pool. */
+import type { Clock } from '../../base/async/clock.js';
+import { crashOnBug, OperatingError, refuse } from '../../base/errors.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
+import type { Transfer } from '../../index/schema/replica-rows.js';
+import { fileType, isDirectory } from '../api/modes.js';
+import type { Outgoing, SendOptions } from '../api/replicas.js';
+import { type Change, type NamePlace, type Position, Resumption, type VersionPlace } from '../api/tree-changes.js';
+import { SavedState } from '../snapshots/saved-state.js';
+import { checkLive } from '../snapshots/snapshot-tree.js';
+import { piecesFrom, type SavedFile } from './content-pieces.js';
+import type { ReadParts } from './extent-reads.js';
+import { ReadAhead } from './read-ahead.js';
+import { type Link, SavedTree } from './saved-tree.js';
+import { type ChangeSink, TreeDiff, TreeListing } from './tree-diff.js';
+import { pathText, rowAt, stateOf } from './tree-states.js';
+
+export interface SenderParts extends ReadParts {
+  readonly clock: Pick<Clock, 'yield'>;
+  readonly stopped: () => boolean;
+}
+
+/** The path of a transfer is for messages, and its schema bounds it. */
+const PATH_CHARS_MAX = 4096;
+
+export class Sender implements Outgoing {
+  /** @param only the one file that is sent, if the path names a file */
+  private constructor(
+    private readonly parts: SenderParts,
+    private readonly options: SendOptions,
+    readonly transfer: Transfer,
+    private readonly top: number,
+    private readonly only: Link | undefined,
+  ) {}
+
+  static async open(parts: SenderParts, options: SendOptions): Promise<Sender> {
+    const { metadataStore, clock } = parts;
+    const { pool, snapshot, since, path } = options;
+    const shown = pathText(path);
+    const state = new SavedState(metadataStore.index, snapshot.id, clock);
+    const [row, parent] = [await rowAt(state, path), await rowAt(state, path.slice(0, -1))];
+    checkLive(metadataStore, snapshot);
+    if (row === undefined || parent === undefined) return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
+    const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
+    const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
+    if (since !== undefined) {
+      if (only !== undefined) refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
+      await checkBase(parts, options, since, row.ino);
+    }
+    const [base, target] = [
+      since && (await stateOf(metadataStore, pool, since, row.ino)),
+      await stateOf(metadataStore, pool, snapshot, row.ino),
+    ];
+    const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), target, ...(base && { base }) };
+    return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only);
+  }
+
+  async *changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
+    const resumption = new Resumption(from);
+    const ahead = new ReadAhead(this.parts, resumption, (place, cause) => this.#unreadable(place, cause));
+    for await (const changes of ahead.batches(() => this.#list(ahead))) {
+      this.#check();
+      yield changes;
+    }
+    resumption.end();
+  }
+
+  async measure(signal: AbortSignal, from?: Position): Promise<{ count: number; bytes: number }> {
+    const resumption = new Resumption(from);
+    const total = { count: 0, bytes: 0 };
+    await this.#list({
+      add: (change) => {
+        if (signal.aborted) refuse('ECANCELED', 'the transfer has ended');
+        resumption.needs(change);
+        total.count++;
+      },
+      content: async (file, base) => {
+        total.bytes += await this.#dataBytes(file, base, resumption.contentOffset);
+      },
+    });
+    return total;
+  }
+
+  async #dataBytes(file: SavedFile, base: SavedFile | undefined, start: number): Promise<number> {
+    if (base === undefined && start === 0) return file.row.allocatedBytes;
+    const { metadataStore, clock } = this.parts;
+    let bytes = 0;
+    for (let at = start; at < file.row.size;) {
+      const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
+      for (const piece of pieces) if (piece.kind === 'inline' || (piece.kind === 'blob' && piece.blob !== GIVEN_UP)) bytes += piece.bytes;
+      if ((at = end) < file.row.size) await clock.yield();
+    }
+    return bytes;
+  }
+
+  /** What was read of a snapshot is valid if the snapshot still exists afterwards. */
+  #check(): void {
+    const { snapshot, since = snapshot } = this.options;
+    for (const each of [snapshot, since]) checkLive(this.parts.metadataStore, each);
+    if (this.parts.stopped()) refuse('ECANCELED', 'the pool is closing');
+  }
+
+  async #list(sink: ChangeSink): Promise<void> {
+    const { metadataStore, clock } = this.parts;
+    const { index, classes } = metadataStore;
+    const { snapshot, since } = this.options;
+    const parts = { index, clock, classes };
+    try {
+      const after = await SavedTree.open(index, clock, snapshot, this.top);
+      if (since === undefined) await new TreeListing(parts, after, sink).whole(this.only);
+      else await new TreeDiff(parts, await SavedTree.open(index, clock, since, this.top), after, sink).changes();
+    } catch (error) {
+      crashOnBug(error);
+      this.#check();
+      throw error;
+    }
+    this.#check();
+  }
+
+  async #unreadable(place: NamePlace | VersionPlace, { code, message }: OperatingError): Promise<OperatingError> {
+    const { metadataStore, clock } = this.parts;
+    const path = await (await SavedTree.open(metadataStore.index, clock, this.options.snapshot, this.top)).pathOf(place);
+    return new OperatingError(code, `${path === undefined ? 'a file' : pathText(path)} cannot be read: ${message}`, {
+      hint: 'Run "ostraka status". If the data is lost, "ostraka lost" can put it back or give it up.',
+    });
+  }
+}
+
+async function checkBase(
+  { metadataStore, clock }: SenderParts,
+  { snapshot, path }: SendOptions,
+  since: SendOptions['snapshot'],
+  top: number,
+): Promise<void> {
+  const row = await new SavedState(metadataStore.index, since.id, clock).inode(top);
+  checkLive(metadataStore, since);
+  if (row === undefined)
+    refuse('ESTALE', `the directory that is ${pathText(path)} in "${snapshot.name}" is not in "${since.name}"`, 'Send the whole tree.');
+  const partial = [since, snapshot].find(({ full }) => !full);
+  if (partial !== undefined && metadataStore.countsChanges)
+    refuse(
+      'EINVAL',
+      `the snapshot "${partial.name}" is from a release whose snapshots hold no buckets or versions`,
+      'Send the whole tree.',
+    );
+}
