@@ -59,6 +59,8 @@ if [ "${1:-}" = long ]; then
   { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'shares a mount over SMB in the long tests'
   command -v vim >/dev/null 2>&1 || need vim 'an editor that the long tests run on a mount'
   command -v smbclient >/dev/null 2>&1 || need smbclient 'accesses the SMB share in the long tests'
+  command -v ssh >/dev/null 2>&1 || need openssh-client 'carries backups in the long tests' openssh-clients openssh
+  PATH=$PATH:/sbin ldconfig -p | grep -qF libwrap.so.0 || need libwrap0 'needed by the sshd of the long tests'
 fi
 if [ "${1:-}" = bench ]; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'a file system that the benchmark compares Ostraka with'
@@ -105,10 +107,10 @@ case "${1:-}" in
 esac
 
 # Installing these Debian packages would start servers, so they are only unpacked. test/monitoring/metrics/prometheus.ts,
-# test/support/cluster/etcd.ts and src/cli/commands/cluster/demo.ts look for them there.
+# test/support/cluster/etcd.ts, test/support/sshd.ts and src/cli/commands/cluster/demo.ts look for them there.
 unpack() { # FOLDER PROGRAM PACKAGE PURPOSE
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
-  if command -v "$2" >/dev/null 2>&1 || [ -x "$prefix/usr/bin/$2" ]; then return; fi
+  if command -v "$2" >/dev/null 2>&1 || [ -x "$prefix/usr/bin/$2" ] || [ -x "$prefix/usr/sbin/$2" ]; then return; fi
   command -v apt-get >/dev/null 2>&1 || fail "$2 must be on the PATH; it $4."
   say "unpacking Debian's package $3 into $prefix; it $4"
   mkdir -p "$prefix"
@@ -124,6 +126,7 @@ case "${1:-}" in
     ;;
 esac
 case "${1:-}" in test | long | cluster) unpack etcd etcd etcd-server "holds a cluster's log" ;; esac
+if [ "${1:-}" = long ] && ! [ -x /usr/sbin/sshd ]; then unpack sshd sshd openssh-server 'receives backups in the long tests'; fi
 
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   say 'installing npm packages (npm ci)'

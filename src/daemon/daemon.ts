@@ -39,8 +39,6 @@ import { reportPool, reportSnapshots, reportUnwritten } from '../monitoring/stat
 import type { PartitionFront } from '../node/partition/front.js';
 import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
 import { pathsOf } from '../pool/jobs/inode-paths.js';
-import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
-import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
@@ -50,6 +48,7 @@ import { keepGhosts, removeMountState, type RecoveredState } from '../process/ta
 import { Monitoring } from './monitoring.js';
 import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
 import { S3Service, type S3ServiceOptions } from './s3-service.js';
+import { createSchedules, type Schedules } from './schedules.js';
 
 export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOptions, 'sharedS3Settings'> {
   /** Without a mount: the verb of the command for which the pool is opened. */
@@ -86,9 +85,8 @@ export class Daemon {
   #control: ControlServer | undefined;
   #audit: AuditLog | undefined;
   #s3: S3Service | undefined;
-  #lifecycle: LifecycleService | undefined;
   #monitoring: Monitoring | undefined;
-  #scheduler: SnapshotScheduler | undefined;
+  #schedules: Schedules | undefined;
   readonly #tasks = new Tasks();
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -149,7 +147,7 @@ export class Daemon {
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
-    const { objects: store, snapshots } = pool.namespace;
+    const store = pool.namespace.objects;
     store.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = (this.#audit = new AuditLog({
       folder: paths.audit,
@@ -166,18 +164,9 @@ export class Daemon {
     const control = (call: Call): Promise<unknown> => recorder.run(call, () => front?.control(call, () => local(call)) ?? local(call));
     const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
     const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
-    const record = audit.recordLifecycle.bind(audit);
-    const uploadExpiryDays = (): number => (pool.undecided ? 0 : pool.settings.uploadExpiryDays);
-    const parts = { pool, store, clock: systemClock, log };
-    const lifecycle = (this.#lifecycle = new LifecycleService({ ...parts, activity: pool.namespace.activity, record, uploadExpiryDays }));
-    const scheduler = (this.#scheduler = new SnapshotScheduler({
-      ...parts,
-      index: pool.index,
-      store: snapshots,
-      keepsAll: pool.undecided,
-    }));
-    const services = { audit, lifecycle, scheduler, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
-    const fixed = { ...parts, ...services, scopes: scopeNames(table), checkNewDisk };
+    const schedules = (this.#schedules = createSchedules(pool, audit, log));
+    const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
+    const fixed = { ...services, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };
     const service = this.#service(pool, s3, monitoring);
     const local = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
       if (this.#closing !== undefined && operation.whileStopping !== true)
@@ -209,16 +198,22 @@ export class Daemon {
     await monitoring.events.start(this.#lasting);
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
-    if (!readOnly) scheduler.start();
+    if (!readOnly) schedules.scheduler.start();
     await this.#startObjectChanges();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
   }
 
   /** These start after the mount, because their changes must reach the kernel's cache (I11). */
   async #startObjectChanges(): Promise<void> {
-    if (!this.#options.mountOptions.readOnly && this.#pool?.undecided === false) this.#lifecycle?.start();
+    if (!this.#options.mountOptions.readOnly && this.#pool?.undecided === false) this.#schedules?.lifecycle.start();
+    if (!this.#options.mountOptions.readOnly) this.#schedules?.backups.start();
     await this.#s3?.start();
     await this.#monitoring?.startServing();
+  }
+
+  async #stopObjectChanges(): Promise<void> {
+    const { lifecycle, backups } = this.#schedules ?? {};
+    await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), lifecycle?.stop(), backups?.stop(), this.#tasks.interrupt()]);
   }
 
   /** Commands reach the daemon of a partition only through a node. */
@@ -263,9 +258,9 @@ export class Daemon {
       served: this.#served,
       s3: this.#s3,
       audit: this.#audit,
-      snapshots: this.#scheduler && (await reportSnapshots(pool, this.#scheduler)),
-      lifecycleFailure: this.#lifecycle?.failure,
-      scheduleFailure: this.#scheduler?.failure,
+      snapshots: this.#schedules && (await reportSnapshots(pool, this.#schedules.scheduler)),
+      lifecycleFailure: this.#schedules?.lifecycle.failure,
+      scheduleFailure: this.#schedules?.scheduler.failure,
       stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#session.state?.overfull,
@@ -330,7 +325,7 @@ export class Daemon {
     this.#handingOver = true;
     try {
       // The work in progress ends first, because the commit path refuses its changes once the mount is suspended.
-      await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#tasks.interrupt()]);
+      await this.#stopObjectChanges();
       await this.#session.probing;
       this.#suspended = true;
       // A transaction that has just passed that guard must commit before the mount sends its last notifications.
@@ -403,13 +398,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await Promise.all([
-        this.#s3?.stop(),
-        this.#monitoring?.stopServing(),
-        this.#lifecycle?.stop(),
-        this.#scheduler?.stop(),
-        this.#tasks.interrupt(),
-      ]);
+      await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.stop()]);
       await this.#options.front?.drain();
       await this.#monitoring?.events.stop();
       await this.#pool?.close();

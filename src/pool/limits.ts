@@ -48,3 +48,6 @@ export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
 
 /** The most snapshots that a schedule may keep. It leaves some of SNAPSHOTS_MAX for the operator's own. */
 export const SCHEDULE_COUNT_MAX = 4000;
+
+/** Each backup is a row of the table of settings, which may have SETTING_ROWS_MAX. */
+export const BACKUPS_MAX = 64;

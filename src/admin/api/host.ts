@@ -14,6 +14,7 @@ import type { TrafficHistory } from '../../monitoring/api/traffic-report.js';
 import type { AuditLog } from '../../monitoring/audit/audit-log.js';
 import type { Caller } from '../../monitoring/audit/caller.js';
 import type { ObjectStore } from '../../namespace/api/object-store.js';
+import type { BackupService } from '../../pool/backups/backup-service.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
 import type { LifecycleService } from '../../pool/lifecycle/lifecycle-service.js';
 import type { Pool } from '../../pool/pool.js';
@@ -79,6 +80,7 @@ export interface Host {
   readonly tasks: Tasks;
   readonly scheduler: SnapshotScheduler;
   readonly lifecycle: LifecycleService;
+  readonly backups: BackupService;
   readonly events: EventService;
   readonly audit: AuditLog;
   readonly metrics: { text(): Promise<string>; history(after: number | undefined): Promise<TrafficHistory> };

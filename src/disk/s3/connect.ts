@@ -2,6 +2,7 @@
 import { readAuthorities } from '../../base/crypto/authorities.js';
 import type { ObjectClient } from '../object/object-client.js';
 import { parseStoreAddress } from './address.js';
+import type { StoreCredentials } from './credentials.js';
 import { TIMEOUT_MS } from './limits.js';
 
 let poolTimeoutMs = (): number => TIMEOUT_MS;
@@ -15,9 +16,9 @@ export function followStoreTimeout(timeoutMs: () => number): void {
  * Returns a client without contacting the store.
  * @throws OperatingError EINVAL for an invalid address, or the error of reading its `ca` file
  */
-export async function connectS3(address: string, timeoutMs?: number): Promise<ObjectClient> {
+export async function connectS3(address: string, timeoutMs?: number, keys?: StoreCredentials): Promise<ObjectClient> {
   const parsed = parseStoreAddress(address);
   const ca = parsed.ca === undefined ? undefined : await readAuthorities(parsed.ca);
   const { S3ObjectClient } = await import('./s3-client.js');
-  return new S3ObjectClient(address, parsed, ca, () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs());
+  return new S3ObjectClient(address, parsed, ca, () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs(), keys);
 }

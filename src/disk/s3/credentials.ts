@@ -10,6 +10,13 @@ import { CREDENTIALS_REREAD_MS } from './limits.js';
 
 type Credentials = Awaited<ReturnType<ReturnType<typeof fromIni>>>;
 
+/** Keys that the caller has, as a backup does. They take the place of the search. */
+export interface StoreCredentials {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken?: string | undefined;
+}
+
 /** The SDK asks for new credentials this long before the old ones expire. */
 const SDK_REFRESH_MS = 300_000;
 

@@ -9,7 +9,7 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import type { ListedPage, ListOptions, ObjectClient } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
 import { harmfulSetting } from './bucket-settings.js';
-import { credentialsFor } from './credentials.js';
+import { credentialsFor, type StoreCredentials } from './credentials.js';
 import { statusOf, StoreError } from './failures.js';
 import {
   ADDRESS_ATTEMPT_MS,
@@ -27,15 +27,19 @@ const NO_KEY = 'ostraka.none';
 
 const ignore = (): void => undefined;
 
+/** The SDK adds fields to the object that it gets. */
+const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({ ...keys, ...(sessionToken !== undefined && { sessionToken }) });
+
 function createSdkClient(
   address: string,
   { endpoint, region = 'us-east-1', profile, style }: StoreAddress,
   ca: string | undefined,
+  keys: StoreCredentials | undefined,
 ): S3Client {
   // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
   const agent = { keepAlive: true, timeout: IDLE_CONNECTION_MS, autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS };
-  const credentials = credentialsFor(address, profile, region, systemClock);
+  const credentials = keys ? copyOf(keys) : credentialsFor(address, profile, region, systemClock);
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return new S3Client({
     region,
@@ -78,10 +82,10 @@ export class S3ObjectClient implements ObjectClient {
   #settings: { readonly atMs: number; readonly harmful: Promise<OperatingError | undefined> } | undefined;
 
   /** @param ca the certificates of `parsed.ca` */
-  constructor(address: string, parsed: StoreAddress, ca: string | undefined, timeoutMs: () => number) {
+  constructor(address: string, parsed: StoreAddress, ca: string | undefined, timeoutMs: () => number, keys?: StoreCredentials) {
     this.address = address;
     this.capacityBytes = parsed.sizeBytes;
-    this.#sdk = createSdkClient(address, parsed, ca);
+    this.#sdk = createSdkClient(address, parsed, ca, keys);
     this.#bucket = parsed.bucket;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
     const ping = (abortSignal: AbortSignal): Promise<unknown> =>

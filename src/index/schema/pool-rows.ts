@@ -74,6 +74,11 @@ export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<Option
 /** This row holds the tokens of the admin API. */
 export const tokensKey = (): Buffer => settingKey('admin-tokens');
 
+/** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */
+export const BACKUP_PREFIX = 'backup/';
+export const backupKey = (name: string): Buffer => settingKey(BACKUP_PREFIX + name);
+export const backupRange = (limit: number): Range => keyOf(TABLES.setting).restText(BACKUP_PREFIX).range(limit);
+
 /** This row holds the fingerprints of the accounts that other pools have sent. */
 export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts');
 

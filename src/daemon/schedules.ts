@@ -1,0 +1,22 @@
+/** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
+import type { Host } from '../admin/api/host.js';
+import { systemClock, systemRandom } from '../base/async/clock.js';
+import type { Log } from '../base/log.js';
+import type { AuditLog } from '../monitoring/audit/audit-log.js';
+import { BackupService } from '../pool/backups/backup-service.js';
+import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
+import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
+import type { Pool } from '../pool/pool.js';
+
+export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups'>;
+
+export function createSchedules(pool: Pool, audit: AuditLog, log: Log): Schedules {
+  const { objects, snapshots, activity } = pool.namespace;
+  const parts = { pool, clock: systemClock, random: systemRandom, log };
+  const uploadExpiryDays = (): number => (pool.undecided ? 0 : pool.settings.uploadExpiryDays);
+  return {
+    lifecycle: new LifecycleService({ ...parts, store: objects, activity, record: audit.recordLifecycle.bind(audit), uploadExpiryDays }),
+    scheduler: new SnapshotScheduler({ ...parts, index: pool.index, store: snapshots, keepsAll: pool.undecided }),
+    backups: new BackupService(parts),
+  };
+}

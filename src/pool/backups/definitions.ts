@@ -1,0 +1,96 @@
+/** Stores each backup of a pool, with the results of its runs, as JSON in a row of the index. README.md lists the fields. */
+import * as v from 'valibot';
+import { DecodeError } from '../../base/data/bytes.js';
+import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { BACKUP_PREFIX, backupKey, backupRange, decodeSetting, encodeSetting, parseSettingKey } from '../../index/schema/pool-rows.js';
+import { storeKeySchema } from '../../replication/store/api.js';
+import { PERIODS } from '../jobs/snapshot-schedule.js';
+import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../limits.js';
+import { failureSchema, goodCopySchema } from './backup-report.js';
+
+export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
+
+const secret = v.pipe(text, v.nonEmpty(), v.maxLength(4096));
+export const credentialsSchema = v.object({ accessKeyId: secret, secretAccessKey: secret, sessionToken: v.optional(secret) });
+
+/** A target, and what opens it if it is a store. `key` and `credentials` are secret. */
+export const accessSchema = v.object({ address: text, key: v.optional(storeKeySchema), credentials: v.optional(credentialsSchema) });
+export type TargetAccess = Infer<typeof accessSchema>;
+
+/** It keeps the fields that a later release has added. */
+const backupSchema = v.looseObject({
+  name: text,
+  target: accessSchema,
+  path: texts,
+  everySeconds: v.optional(integer(1)),
+  keep: v.optional(keepSchema),
+  limit: v.optional(integer(1)),
+  accounts: flag,
+  expiresOthers: flag,
+  createdSeconds: count,
+  /** The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id afterwards. */
+  snapshots: v.array(v.object({ name: text, id: v.optional(count) })),
+  lastGood: v.optional(goodCopySchema),
+  /** The id of the state that the last good run copied. */
+  lastState: v.optional(text),
+  lastFailure: v.optional(failureSchema),
+});
+export type Backup = Infer<typeof backupSchema>;
+
+function decode(name: string, value: Uint8Array): Backup {
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), backupSchema), decodeSetting(value));
+  if (!parsed.success) throw new DecodeError(`the definition of the backup "${name}" cannot be read`);
+  return parsed.output;
+}
+
+/** The name becomes part of a key and of the names of snapshots. @throws OperatingError EINVAL */
+export function checkBackupName(name: string): void {
+  if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name))
+    refuse(
+      'EINVAL',
+      'the name of the backup is not valid',
+      'Begin with a letter or a digit, and use at most 64 of those, dots, dashes and underscores.',
+    );
+}
+
+export function noSuchBackup(name: string): never {
+  refuse('ENOENT', `there is no backup "${name}"`, '"ostraka backup list POOL" shows the backups.');
+}
+
+export class Definitions {
+  constructor(private readonly index: Pick<IndexStore, 'get' | 'scan' | 'transact' | 'durable'>) {}
+
+  async names(): Promise<string[]> {
+    return (await this.index.scan(backupRange(BACKUPS_MAX))).map(({ key }) => parseSettingKey(key).slice(BACKUP_PREFIX.length));
+  }
+
+  /** @throws DecodeError */
+  async all(): Promise<Backup[]> {
+    const rows = await this.index.scan(backupRange(BACKUPS_MAX));
+    return rows.map(({ key, value }) => decode(parseSettingKey(key).slice(BACKUP_PREFIX.length), value));
+  }
+
+  /** @throws OperatingError ENOENT, DecodeError */
+  async get(name: string): Promise<Backup> {
+    checkBackupName(name);
+    return decode(name, (await this.index.get(backupKey(name))) ?? noSuchBackup(name));
+  }
+
+  /** Like every change, it resolves when it is durable. */
+  async put(backup: Backup): Promise<void> {
+    await this.index.transact((tx) => tx.put(backupKey(backup.name), encodeSetting(JSON.stringify(backup))));
+    await this.index.durable();
+  }
+
+  /** The caller must have the backup to itself. */
+  async update(name: string, fields: Partial<Backup>): Promise<void> {
+    await this.put({ ...(await this.get(name)), ...fields });
+  }
+
+  async delete(name: string): Promise<void> {
+    await this.index.transact((tx) => tx.delete(backupKey(name)));
+    await this.index.durable();
+  }
+}

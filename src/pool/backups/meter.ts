@@ -1,0 +1,58 @@
+/** Measures how far the present step of a transfer has come, and estimates the time that is left. */
+import type { Clock } from '../../base/async/clock.js';
+import { KiB } from '../../base/limits.js';
+import { Progress } from '../../durability/jobs/progress.js';
+import type { Amount, Gauge, Step } from '../../replication/pump.js';
+import type { TransferProgress } from './backup-report.js';
+
+/** A change takes about as long as this much data, so that a tree of small files gets a useful estimate too. */
+const CHANGE_WEIGHT = 8 * KiB;
+/** A step that reports only a fraction counts this many units. */
+const WHOLE = 1e9;
+
+const weightOf = ({ count, bytes }: Amount): number => bytes + count * CHANGE_WEIGHT;
+
+export class Meter implements Gauge {
+  /** While a command waits for another run, it shows the progress of that one. */
+  follows: Meter | undefined;
+  #step: Step = 'connecting';
+  #progress: Progress;
+  #doneBytes = 0;
+  #totalBytes: number | null = null;
+
+  constructor(private readonly clock: Clock) {
+    this.#progress = new Progress(clock);
+  }
+
+  begin(step: Step): void {
+    if (step === 'sending' || step === 'receiving' || step === 'checking') [this.#doneBytes, this.#totalBytes] = [0, null];
+    [this.#step, this.#progress] = [step, new Progress(this.clock)];
+  }
+
+  expect(total: Amount): void {
+    [this.#totalBytes, this.#progress.totalBytes] = [total.bytes, weightOf(total)];
+  }
+
+  advance(done: Amount): void {
+    this.#doneBytes += done.bytes;
+    this.#progress.advance(weightOf(done));
+  }
+
+  reach(fraction: number): void {
+    this.#progress.totalBytes = WHOLE;
+    this.#progress.advance(fraction * WHOLE - this.#progress.doneBytes);
+  }
+
+  /** Sets the counts of a step that is measured elsewhere. */
+  set(doneBytes: number, totalBytes: number | null, fraction: number | null): void {
+    [this.#doneBytes, this.#totalBytes] = [doneBytes, totalBytes];
+    if (fraction !== null) this.reach(fraction);
+  }
+
+  report(): TransferProgress {
+    if (this.follows !== undefined) return this.follows.report();
+    const { doneBytes: done, totalBytes: total, secondsLeft } = this.#progress;
+    const fraction = total === 0 ? null : Math.min(1, done / total);
+    return { step: this.#step, done_bytes: this.#doneBytes, total_bytes: this.#totalBytes, fraction, seconds_left: secondsLeft };
+  }
+}

@@ -1,0 +1,35 @@
+/** Describes backups and replicas for the status. No secret of a definition gets into a report. */
+import type { Replica } from '../../namespace/api/replicas.js';
+import { toText } from '../../namespace/objects/keys.js';
+import type { BackupReport, ReplicaReport, TransferProgress } from './backup-report.js';
+import type { Backup } from './definitions.js';
+import { formatKeep } from './retention.js';
+
+export function backupReport(backup: Backup, nowSeconds: number, running: TransferProgress | null): BackupReport {
+  const { everySeconds = null, keep, createdSeconds, lastGood = null } = backup;
+  return {
+    name: backup.name,
+    target: backup.target.address,
+    path: `/${backup.path.join('/')}`,
+    every_seconds: everySeconds,
+    keep: keep === undefined ? null : formatKeep(keep),
+    limit_bytes_per_second: backup.limit ?? null,
+    created_at: createdSeconds,
+    last_good: lastGood,
+    last_failure: backup.lastFailure ?? null,
+    overdue: everySeconds !== null && nowSeconds - (lastGood?.at ?? createdSeconds) > 2 * everySeconds,
+    running,
+  };
+}
+
+export function replicaReport({ path, holds, receipt, failure }: Replica): ReplicaReport {
+  const origin = holds ?? receipt?.transfer;
+  return {
+    path: `/${toText(path.join('/'))}`,
+    source: origin === undefined ? null : { pool: origin.source, path: origin.path },
+    state_at: holds?.state.createdSeconds ?? null,
+    received_at: holds?.receivedSeconds ?? null,
+    transfer: receipt === undefined ? null : receipt.phase === 'staging' ? 'incomplete' : 'applying',
+    failure: failure ?? null,
+  };
+}
