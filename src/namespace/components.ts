@@ -31,6 +31,7 @@ import { Space } from './content/space.js';
 import { LockedFiles } from './files/locked-files.js';
 import { Unsaved } from './inodes/unsaved.js';
 import { Locker } from './locks/locker.js';
+import { OldState } from './snapshots/old-state.js';
 import { PoolPaths } from './paths/pool-paths.js';
 import { PoolReplicas } from './replicas/pool-replicas.js';
 import { PoolSnapshots } from './snapshots/pool-snapshots.js';
@@ -47,6 +48,7 @@ export interface Components {
   readonly pins: Pins;
   readonly kept: KeptBlobs;
   readonly lostExtents: LostExtents;
+  readonly oldState: OldState;
   readonly background: Background;
   readonly quotas: QuotaKeeper;
   readonly space: Space;
@@ -130,10 +132,11 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
   const quotas = new QuotaKeeper({ metadataStore, clock, background, stopped, assignParts: () => objects.uploads.assignQuotas() });
   const snapshots = new PoolSnapshots({ ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped });
+  const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
   return {
     objects,
     snapshots,
-    replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, windows, stopped, checkWritable }),
+    replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     lockedFiles,
@@ -144,6 +147,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     pins,
     kept,
     lostExtents: lostExtentsOf(rewriting, objects),
+    oldState,
     background,
     space,
     budget,

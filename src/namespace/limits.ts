@@ -185,6 +185,12 @@ export const KEY_MOVE_DELAY_MS = 1000;
 /** The removed names that wait for that. After more removals, all escaped keys are tried. */
 export const FREED_NAMES_MAX = 4096;
 
+/** The inodes of which it is remembered whether they lie in a replica. Any other costs a read for each directory above it. */
+export const REPLICA_MEMBERS_MAX = 16_384;
+/** An S3 request waits this long for a changing replica, which is enough for most changes and below the timeouts of clients. */
+export const REPLICA_WAIT_MS = 5000;
+export const REPLICA_POLL_MS = 50;
+
 /** The storage classes of a pool. The free space of each is computed every second while data is written. */
 export const CLASSES_MAX = 32;
 /** The blobs of one batch of a conversion, and their extents at about 400 bytes each. A batch of shared blobs may cost a scan of all extents. */

@@ -64,6 +64,7 @@ export class PoolNamespace implements Namespace {
   readonly pins: Pins;
   readonly kept: Components['kept'];
   readonly lostExtents: Components['lostExtents'];
+  readonly oldState: Components['oldState'];
   readonly packer: Packer;
   /** Callers use it to wait until quota counting has finished; `setQuota` and `clearQuota` change quotas. */
   readonly quotas: QuotaKeeper;
@@ -99,6 +100,7 @@ export class PoolNamespace implements Namespace {
       pins: this.pins,
       kept: this.kept,
       lostExtents: this.lostExtents,
+      oldState: this.oldState,
       packer: this.packer,
       quotas: this.quotas,
       space: this.space,
@@ -480,14 +482,4 @@ export class PoolNamespace implements Namespace {
       this.objects.close();
     }
   }
-}
-
-/**
- * Creates the namespace over an open index and storage layer. A new, writable pool gets its root directory.
- * @throws DecodeError if the pool can only be opened read-only
- */
-export async function createNamespace(options: NamespaceOptions): Promise<PoolNamespace> {
-  const namespace = new PoolNamespace(options);
-  await namespace.start();
-  return namespace;
 }

@@ -24,7 +24,7 @@ import { createIndexStore } from '../index/log-index.js';
 import { ReplicaThreads } from '../index/sqlite/replica-threads.js';
 import { SqliteReplicaStore } from '../index/sqlite/sqlite-durable.js';
 import { currentBootId, openWorkingReplica } from '../index/sqlite/sqlite-working.js';
-import { createNamespace } from '../namespace/pool-namespace.js';
+import { createNamespace } from '../namespace/served-namespace.js';
 import type { Journal, OpenQuorumLog } from '../quorum/api/quorum-log.js';
 import type { ReplicaStore } from '../quorum/api/state-machine.js';
 import { openSharedJournal } from '../quorum/files/journal.js';

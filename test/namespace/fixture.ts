@@ -10,7 +10,8 @@ import { createIndexStore } from '../../src/index/log-index.js';
 import type { IndexStore, Range, Row } from '../../src/index/api/index-store.js';
 import type { Caller, Ino, Namespace } from '../../src/namespace/api/namespace.js';
 import type { NamespaceOptions } from '../../src/namespace/options.js';
-import { createNamespace, type PoolNamespace } from '../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../src/namespace/pool-namespace.js';
+import { createNamespace } from '../../src/namespace/served-namespace.js';
 import { FakeLog } from '../index/fake-log.js';
 import { MemoryStorage } from './memory-storage.js';
 

@@ -1,7 +1,9 @@
 /** Builds the rows of replicas by hand, so that a test can hold a replica in any phase. */
 import { parse } from 'valibot';
 import { uuid } from '../../src/base/data/schemas.js';
-import type { Receipt, TreeState } from '../../src/index/schema/replica-rows.js';
+import { encodeReplica, type Receipt, replicaKey, type TreeState } from '../../src/index/schema/replica-rows.js';
+import type { Ino } from '../../src/namespace/api/namespace.js';
+import type { PoolNamespace } from '../../src/namespace/pool-namespace.js';
 
 const SOURCE = parse(uuid, 'a1'.repeat(16));
 export const STATE: TreeState = { id: parse(uuid, 'b2'.repeat(16)), name: 'one', createdSeconds: 7 };
@@ -17,3 +19,22 @@ export const receiptOf = (fields: Partial<Receipt>): Receipt => ({
   before: 0,
   ...fields,
 });
+
+/** Makes a directory a replica. With `promoted`, it becomes an ordinary one. */
+export async function setReplica({ metadataStore, objects }: PoolNamespace, directory: Ino, receipt?: Receipt | 'promoted'): Promise<void> {
+  const row = receipt === 'promoted' ? undefined : { directory, adopted: true, receipt };
+  await objects.changes.first('replicas', async (change) => {
+    if (row === undefined) change.delete(replicaKey(directory));
+    else change.put(replicaKey(directory), encodeReplica(row));
+    change.onCommit(() => metadataStore.replicas.set(directory, row));
+  });
+}
+
+/** Lets a test change the live rows of a replica with the calls of the mount, as if they applied received changes. */
+export async function asReceiver(namespace: PoolNamespace, act: (live: PoolNamespace) => Promise<void>): Promise<void> {
+  const { replicas } = namespace.metadataStore;
+  const rows = replicas.all();
+  for (const { directory } of rows) replicas.set(directory, undefined);
+  await act(namespace);
+  for (const row of rows) replicas.set(row.directory, row);
+}

@@ -55,6 +55,8 @@ const ERRNOS = {
   NoObjectLock: 'EINVAL',
   /** The pool's mount cannot learn of changes that do not pass through it. */
   MountedExclusively: 'EROFS',
+  /** The key lies in a replica to which changes are being applied. The caller may try again. */
+  ReplicaChanging: 'EAGAIN',
 } as const satisfies Record<string, ErrnoName>;
 
 export class ObjectError extends OperatingError {
@@ -423,6 +425,8 @@ export interface ObjectStore {
   settled(): Promise<void>;
   /** @throws OperatingError if the pool refuses all changes now */
   checkWritable(): void;
+  /** Returns true if the key lies in a replica, and so cannot be changed. The empty key stands for the bucket. */
+  isInReplica(bucket: Bucket, key: string): Promise<boolean>;
   /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;

@@ -45,6 +45,7 @@ export class Files {
   readonly #options: FilesOptions;
   readonly #files = new NumberMap<OpenFile>();
   #lastHandle = 0;
+  #reserved = 0;
 
   constructor(options: FilesOptions) {
     this.#options = options;
@@ -52,7 +53,7 @@ export class Files {
 
   /** The number of open files. */
   get size(): number {
-    return this.#files.size;
+    return this.#files.size + this.#reserved;
   }
 
   #file(ino: Ino, handle: Handle): OpenFile {
@@ -74,7 +75,22 @@ export class Files {
    * @throws OperatingError ENFILE
    */
   checkCount(): void {
-    if (this.#files.size >= OPEN_FILES_MAX) refuse('ENFILE', `${OPEN_FILES_MAX} files are open on this mount`);
+    if (this.size >= OPEN_FILES_MAX) refuse('ENFILE', `${OPEN_FILES_MAX} files are open on this mount`);
+  }
+
+  /**
+   * Counts an open file that has no live inode, and that the caller serves.
+   * @param inherited its handle, if an earlier daemon opened it
+   * @throws OperatingError ENFILE
+   */
+  reserveHandle(inherited?: Handle): Handle {
+    if (inherited === undefined) this.checkCount();
+    this.#reserved++;
+    return inherited ?? ++this.#lastHandle;
+  }
+
+  releaseReserved(): void {
+    this.#reserved--;
   }
 
   #add(active: ActiveInode, flags: number): OpenFile {

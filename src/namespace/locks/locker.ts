@@ -10,6 +10,7 @@ import { orderRange, parseOrderKey } from '../../index/schema/tables.js';
 import { hasLock, LockError, lockOf, toMs, withLock, type LockChange, addsLock } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
+import { ReplicaError } from '../api/replica-error.js';
 import type { FlushKernel, LockedFiles } from '../files/locked-files.js';
 import type { ObjectChanges } from '../objects/object-changes.js';
 import { nameOf } from '../transactions/entry-names.js';
@@ -196,6 +197,8 @@ async function apply(
     if (error instanceof LockError) return error;
     throw error;
   }
+  // The rest of a tree can be locked although it holds a replica.
+  if (inTree && (await change.replicas.of(row)) !== undefined) return new LockError(new ReplicaError().message);
   if (isBusy) return 'busy';
   // The hint selects the name that the locked entries record. An earlier lock keeps its choice.
   const keepsHint = place === undefined || isDirectory(row.mode) || (hasLock(row) && (await nameOf(change, row)) !== undefined);

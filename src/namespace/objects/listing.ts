@@ -1,7 +1,8 @@
 /** Builds one page of a listing from keys in order. It skips the keys below a common prefix instead of reading them. */
 import { KEY_BYTES_MAX } from '../../base/limits.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
-import type { Listing, ListOptions } from '../api/object-store.js';
+import type { Bucket, Listing, ListOptions } from '../api/object-store.js';
+import type { KeyRange } from '../tree/replica-directories.js';
 import { summaryOf } from './key-lookup.js';
 import type { KeyWalker } from './key-walker.js';
 import { pastPrefix, toBytes, toText } from './keys.js';
@@ -64,4 +65,10 @@ export async function listObjects(walker: KeyWalker, given: ListOptions): Promis
 function merged(paths: Listed<InodeRow>[], escaped: Listed<InodeRow>[]): Listed<InodeRow>[] {
   if (escaped.length === 0) return paths;
   return [...new Map([...escaped, ...paths].map((item) => [item.key, item])).values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+export const keyRange = ({ directory }: Bucket, key: string): KeyRange => ({ bucket: directory, key: toBytes(key) });
+
+export function listedRange(bucket: Bucket, { prefix, delimiter }: ListOptions): KeyRange {
+  return { ...keyRange(bucket, prefix), isTree: delimiter !== '/' };
 }

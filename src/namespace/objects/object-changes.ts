@@ -27,6 +27,9 @@ export interface ObjectChangesOptions {
 
 type Body<T> = (change: MetadataTransaction, now: Time) => Promise<T>;
 
+const mountAway = (): OperatingError =>
+  new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
+
 export class ObjectChanges implements ObjectChangeFeed {
   beforeCommit: ObjectChangeFeed['beforeCommit'];
   onOutdated: ObjectChangeFeed['onOutdated'];
@@ -96,12 +99,21 @@ export class ObjectChanges implements ObjectChangeFeed {
       });
       const result = await body(change, now());
       // The mount also lists the snapshots.
-      if (this.isMountAway() && (change.names.size + change.inodes.size > 0 || change.changesSnapshots))
-        throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
+      if (this.isMountAway() && (change.names.size + change.inodes.size > 0 || change.changesSnapshots)) throw mountAway();
       this.beforeCommit?.(outdatedBy(change, () => true));
       return result;
     });
     return value;
+  }
+
+  /** Makes the kernel drop what no transaction has outdated. @throws OperatingError EBUSY, EIO */
+  async outdate(outdated: Outdated): Promise<void> {
+    // The lock keeps this from coming between the two calls for a transaction.
+    const { told } = await this.#options.metadataStore.exclusively(() => {
+      if (this.isMountAway()) throw mountAway();
+      return { told: this.onOutdated?.(outdated) };
+    });
+    await told;
   }
 
   /** Waits until all commits so far are durable, and known to the mount. */

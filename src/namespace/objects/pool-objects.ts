@@ -18,6 +18,7 @@ import type { LockedFiles } from '../files/locked-files.js';
 import { allowDespiteLock } from '../transactions/lock-changes.js';
 import { overQuota } from '../transactions/quotas.js';
 import type { Directories } from '../tree/directories.js';
+import { leadsIntoReplica, readSteadily } from '../tree/replica-directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
 import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
@@ -27,8 +28,8 @@ import { classOfKey, quotaOfKey, summaryOf } from './key-lookup.js';
 import { KeyMover } from './key-mover.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
-import { keyBytes } from './keys.js';
-import { listObjects } from './listing.js';
+import { keyBytes, toBytes } from './keys.js';
+import { keyRange, listedRange, listObjects } from './listing.js';
 import { checkMetadata, readMetadata, writeMetadata, type MetadataChanges } from './metadata.js';
 import { MountVersions } from './mount-versions.js';
 import { Multipart } from './multipart.js';
@@ -110,12 +111,19 @@ export class PoolObjects implements api.ObjectStore {
     this.#options.checkWritable();
   }
 
+  isInReplica({ directory }: api.Bucket, key: string): Promise<boolean> {
+    const { metadataStore } = this.#options;
+    return leadsIntoReplica(metadataStore, directory, metadataStore.replicas.size === 0 ? [] : toBytes(key).split('/').slice(0, -1));
+  }
+
   head(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectInfo | undefined> {
-    return this.#find(bucket, key, version, (_row, info) => info);
+    return readSteadily(this.#options, keyRange(bucket, key), () => this.#find(bucket, key, version, (_row, info) => info));
   }
 
   open(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectReader | undefined> {
-    return this.#find(bucket, key, version, (row, info) => new OpenObject(this.#options, row, info));
+    const open = (): Promise<api.ObjectReader | undefined> =>
+      this.#find(bucket, key, version, (row, info) => new OpenObject(this.#options, row, info));
+    return readSteadily(this.#options, keyRange(bucket, key), open, (reader) => reader?.close());
   }
 
   /** The lock makes the path, the inode and the metadata belong to one state. */
@@ -150,7 +158,9 @@ export class PoolObjects implements api.ObjectStore {
 
   async list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
     const { metadataStore, clock } = this.#options;
-    return listObjects(new KeyWalker(metadataStore, clock, this.changes.checkBucket(bucket).directory), options);
+    return readSteadily(this.#options, listedRange(bucket, options), () =>
+      listObjects(new KeyWalker(metadataStore, clock, this.changes.checkBucket(bucket).directory), options),
+    );
   }
 
   async draft(bucket: api.Bucket, text: string, bytes: number | undefined, chosenClass?: number, part?: api.PartName): Promise<api.Draft> {

@@ -1,5 +1,6 @@
 /** Finds, lists, restores and locks the versions of keys. Every id that a caller learns here stays valid until it is deleted by id (I12). */
 import { must } from '../../base/assert.js';
+import type { Clock } from '../../base/async/clock.js';
 import { pages } from '../../index/kv/pages.js';
 import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { bucketVersionRange, decodeVersion, versionKey, versionRange, type VersionRow } from '../../index/schema/version-rows.js';
@@ -10,6 +11,7 @@ import type * as api from '../api/object-store.js';
 import { ObjectError } from '../api/object-store.js';
 import type { LockedFiles } from '../files/locked-files.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { readSteadily } from '../tree/replica-directories.js';
 import { restoreAccess } from '../tree/restored-access.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
 import { fileOfDirectory, inodeOfVersion, newestContent, newestOlder, olderVersion } from './history.js';
@@ -17,7 +19,7 @@ import { findObject, summaryOf, type TreeReader } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes, toText } from './keys.js';
-import { collect, inBytes, type Listed } from './listing.js';
+import { collect, inBytes, keyRange, type Listed, listedRange } from './listing.js';
 import { readMetadata } from './metadata.js';
 import type { MountVersions } from './mount-versions.js';
 import type { ObjectChanges } from './object-changes.js';
@@ -31,6 +33,7 @@ const VERSION_SCAN_ROWS = 256;
 const YIELD_KEYS = 32;
 
 export interface VersionStoreOptions extends DraftOptions {
+  readonly clock: Pick<Clock, 'now' | 'yield' | 'sleep'>;
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
   readonly mountVersions: MountVersions;
@@ -62,7 +65,11 @@ export class VersionStore implements api.Versions {
     this.#options = options;
   }
 
-  async list(
+  list(bucket: api.Bucket, options: Parameters<api.Versions['list']>[1]): Promise<api.VersionListing> {
+    return readSteadily(this.#options, listedRange(bucket, options), () => this.#list(bucket, options));
+  }
+
+  async #list(
     bucket: api.Bucket,
     given: api.ListOptions & { readonly afterVersion?: api.VersionId | undefined },
   ): Promise<api.VersionListing> {
@@ -126,7 +133,7 @@ export class VersionStore implements api.Versions {
   }
 
   async of(bucket: api.Bucket, key: string, limit: number, after?: api.VersionId): Promise<api.ListedVersion[]> {
-    return this.#settled(await this.#of(bucket, keyBytes(key), limit, after));
+    return this.#settled(await readSteadily(this.#options, keyRange(bucket, key), () => this.#of(bucket, keyBytes(key), limit, after)));
   }
 
   async #settled(versions: api.ListedVersion[]): Promise<api.ListedVersion[]> {
@@ -175,7 +182,11 @@ export class VersionStore implements api.Versions {
     return rows.sort((a, b) => b.order - a.order).slice(0, limit);
   }
 
-  async marker(bucket: api.Bucket, text: string, version?: api.VersionId): Promise<api.DeleteMarker | undefined> {
+  marker(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.DeleteMarker | undefined> {
+    return readSteadily(this.#options, keyRange(bucket, key), () => this.#marker(bucket, key, version));
+  }
+
+  async #marker(bucket: api.Bucket, text: string, version?: api.VersionId): Promise<api.DeleteMarker | undefined> {
     const { metadataStore, changes, mountVersions } = this.#options;
     const key = keyBytes(text);
     const row = await metadataStore.exclusively(async () => {

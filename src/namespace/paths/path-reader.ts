@@ -39,8 +39,8 @@ export function checkPath(path: Path): void {
 }
 
 /** @throws OperatingError ENOENT, ENOTDIR */
-export async function resolve(tree: Pick<TreeReader, 'dirent'>, path: Path): Promise<Pick<DirentRow, 'ino' | 'type'>> {
-  let found = { ino: ROOT_INO, type: S_IFDIR };
+export async function resolve(tree: Pick<TreeReader, 'dirent'>, path: Path, top = ROOT_INO): Promise<Pick<DirentRow, 'ino' | 'type'>> {
+  let found = { ino: top, type: S_IFDIR };
   for (const name of path) {
     if (found.type !== S_IFDIR) refuse('ENOTDIR', 'a part of the path is not a directory');
     found = (await tree.dirent(found.ino, name)) ?? refuse('ENOENT', 'there is no such file or directory');
@@ -74,9 +74,11 @@ async function* piecesOf(tree: SnapshotTree, ino: Ino, start: number, end: numbe
 export class PathReader {
   readonly #state: SavedState;
 
+  /** @param top the directory at which paths begin */
   constructor(
     private readonly options: PathReaderOptions,
     private readonly snapshot: Snapshot | undefined,
+    private readonly top: Ino = ROOT_INO,
   ) {
     this.#state = new SavedState(options.metadataStore.index, snapshot?.id ?? Infinity, options.clock);
   }
@@ -88,7 +90,7 @@ export class PathReader {
   }
 
   async list(path: Path, { prefix, after, limit }: PathListOptions): Promise<PathListing> {
-    const { ino, type } = await resolve(this.#state, path);
+    const { ino, type } = await resolve(this.#state, path, this.top);
     if (type !== S_IFDIR) refuse('ENOTDIR', 'the path is not a directory');
     const first = direntKey(ino, prefix);
     const [start, end] = [after < prefix ? first : keyAfter(direntKey(ino, after)), prefixEnd(first)];
@@ -124,7 +126,7 @@ export class PathReader {
   }
 
   async #row(path: Path): Promise<InodeRow> {
-    const row = await this.#state.inode((await resolve(this.#state, path)).ino);
+    const row = await this.#state.inode((await resolve(this.#state, path, this.top)).ino);
     return this.#checked(row) ?? refuse('ENOENT', 'there is no such file or directory');
   }
 

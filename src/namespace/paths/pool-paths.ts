@@ -14,6 +14,7 @@ import { S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket, Draft, Metadata, Owner } from '../api/object-store.js';
 import type { FileReader, Path, PathListing, PathListOptions, PathStore } from '../api/path-store.js';
+import { ReplicaError } from '../api/replica-error.js';
 import type { Snapshot } from '../api/snapshots.js';
 import { ContentDraft, sealed, type DraftOptions } from '../objects/content-draft.js';
 import { walk, type TreeReader, type Walk } from '../objects/key-lookup.js';
@@ -24,6 +25,7 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import { overQuota } from '../transactions/quotas.js';
 import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
 import { directory, entry, fresh, target, type Directories } from '../tree/directories.js';
+import { descend, leadsIntoReplica } from '../tree/replica-directories.js';
 import { checkPath, PathReader, resolve, type PathReaderOptions } from './path-reader.js';
 
 /** The directories that one change may make. They must fit in one transaction, and in the mount's record of outdated names. */
@@ -75,7 +77,7 @@ export class PoolPaths implements PathStore {
     this.options.changes.usesPaths = true;
   }
 
-  #beginChange(path: Path): void {
+  async #beginChange(path: Path): Promise<void> {
     this.#begin(path);
     if (path.length === 0) refuse('EINVAL', "the path is the pool's root directory");
     this.options.checkWritable();
@@ -83,23 +85,45 @@ export class PoolPaths implements PathStore {
       throw new OperatingError('EROFS', 'only the mount can change files while the pool is mounted with the fuse-native binding', {
         hint: 'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
       });
+    if (await leadsIntoReplica(this.options.metadataStore, ROOT_INO, path)) throw new ReplicaError();
   }
 
-  #reader(path: Path, snapshot: Snapshot | undefined): PathReader {
+  /** Reads a path. Without a snapshot that is the live tree, or the old state of a replica that is changing. */
+  async #read<T>(
+    path: Path,
+    snapshot: Snapshot | undefined,
+    read: (reader: PathReader, path: Path) => Promise<T>,
+    discard?: (result: T) => Promise<void>,
+  ): Promise<T> {
+    const { metadataStore } = this.options;
+    const { replicas, snapshots } = metadataStore;
     this.#begin(path);
-    return new PathReader(this.options, snapshot);
+    if (snapshot !== undefined || replicas.size === 0) return read(new PathReader(this.options, snapshot), path);
+    const { transitions, changing } = replicas;
+    const { replica, depth } = await descend(metadataStore, ROOT_INO, path);
+    const old = replica === changing?.directory ? snapshots.live.find(({ id }) => id === changing?.receipt?.before) : undefined;
+    if (old !== undefined) return read(new PathReader(this.options, old, replica), path.slice(depth));
+    const result = await read(new PathReader(this.options, undefined), path);
+    if (replicas.transitions === transitions) return result;
+    await discard?.(result);
+    return this.#read(path, snapshot, read, discard);
   }
 
   async list(path: Path, options: PathListOptions, snapshot?: Snapshot): Promise<PathListing> {
-    return this.#reader(path, snapshot).list(path, options);
+    return this.#read(path, snapshot, (reader, below) => reader.list(below, options));
   }
 
   async open(path: Path, snapshot?: Snapshot): Promise<FileReader> {
-    return this.#reader(path, snapshot).open(path);
+    return this.#read(
+      path,
+      snapshot,
+      (reader, below) => reader.open(below),
+      (file) => file.close(),
+    );
   }
 
   async metadata(path: Path, snapshot?: Snapshot): Promise<Metadata> {
-    return this.#reader(path, snapshot).metadata(path);
+    return this.#read(path, snapshot, (reader, below) => reader.metadata(below));
   }
 
   async bucketOf(path: Path): Promise<{ bucket: Bucket; names: Path } | undefined> {
@@ -115,7 +139,7 @@ export class PoolPaths implements PathStore {
 
   async draft(path: Path, bytes: number, overwrite: boolean): Promise<Draft> {
     const { metadataStore, writeBack, clock, changes } = this.options;
-    this.#beginChange(path);
+    await this.#beginChange(path);
     const check = async (): Promise<number> => {
       const found = await walkTo(metadataStore, path);
       checkVacant(found, overwrite);
@@ -141,7 +165,7 @@ export class PoolPaths implements PathStore {
 
   async put(path: Path, draft: Draft, overwrite: boolean): Promise<void> {
     const { changes, directories } = this.options;
-    this.#beginChange(path);
+    await this.#beginChange(path);
     const content = await sealed(draft);
     await changes.run(async (change, now) => {
       const found = await walkTo(change, path);
@@ -157,7 +181,7 @@ export class PoolPaths implements PathStore {
   }
 
   async makeDirectory(path: Path): Promise<void> {
-    this.#beginChange(path);
+    await this.#beginChange(path);
     await this.options.writeBack.room();
     await this.options.changes.run(async (change, now) => {
       const found = await walkTo(change, path);
@@ -170,7 +194,7 @@ export class PoolPaths implements PathStore {
 
   async remove(path: Path, ino: Ino, limit: number): Promise<{ removed: number; done: boolean }> {
     const { changes, activity, clock } = this.options;
-    this.#beginChange(path);
+    await this.#beginChange(path);
     return activity.during(async () => {
       const result = { removed: 0, done: false };
       try {

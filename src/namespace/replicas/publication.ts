@@ -201,6 +201,7 @@ export class Publication {
 
   async #cleanUp(): Promise<void> {
     const { work, before, keepsBefore } = this.#row.receipt;
+    await this.parts.oldState.outdate(before);
     await this.#deleteSnapshot(work);
     if (keepsBefore !== true) await this.#deleteSnapshot(before);
     await discardReceipt(this.parts, this.directory, this.#row.receipt.promotes);

@@ -12,6 +12,7 @@ import type { ActiveInodes } from '../inodes/active-inodes.js';
 import type { BucketStore } from '../objects/bucket-store.js';
 import type { ObjectChanges } from '../objects/object-changes.js';
 import type { Packer } from '../packing/packer.js';
+import type { OldState } from '../snapshots/old-state.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -26,6 +27,7 @@ export interface ReceiverParts extends ReadParts {
   readonly changes: ObjectChanges;
   readonly buckets: BucketStore;
   readonly snapshots: PoolSnapshots;
+  readonly oldState: OldState;
   readonly activeInodes: ActiveInodes;
   readonly xattrs: Xattrs;
   readonly packer: Packer;

@@ -4,6 +4,7 @@ import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../b
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { Buckets } from '../api/object-store.js';
+import { ReplicaError } from '../api/replica-error.js';
 import type { Omission, RestoreOptions, Snapshot } from '../api/snapshots.js';
 import type { LockedFiles } from '../files/locked-files.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
@@ -100,7 +101,7 @@ export class RestoreRun {
       await action();
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (!PATH_ERRORS.has(error.code)) throw error;
+      if (!PATH_ERRORS.has(error.code) && !(error instanceof ReplicaError)) throw error;
       this.progress.failed++;
       this.options.onFailure?.(path, error.message);
     }

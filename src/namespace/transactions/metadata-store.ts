@@ -36,6 +36,7 @@ import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { Quotas } from './quotas.js';
+import { guardReplicas } from './replica-guard.js';
 import { ReplicaSet } from './replica-set.js';
 import { SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
@@ -50,14 +51,18 @@ export class MetadataStore {
   readonly quotas = new Quotas();
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
-  readonly replicas = new ReplicaSet();
+  readonly replicas: ReplicaSet = new ReplicaSet(this);
   /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
   /** The optional features that the pool has used. */
   readonly features = new Set<OptionalFeature>();
   /** Repeats a transaction once the copies for its versions are there. It is undefined until a bucket has versioning. */
   withVersionCopies: (<T>(transact: () => Awaitable<T>) => Awaitable<T>) | undefined;
-  readonly hooks: InstalledHooks = { keepVersions: () => undefined, guardLocks: () => undefined };
+  readonly hooks: InstalledHooks = {
+    keepVersions: () => undefined,
+    guardLocks: () => undefined,
+    guardReplicas: (change) => guardReplicas(change, this),
+  };
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */

@@ -44,6 +44,7 @@ import type { ClassSet } from './class-set.js';
 import { ClassWatch } from './class-watch.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { QuotaChange, type Quotas } from './quotas.js';
+import type { ReplicaSet } from './replica-set.js';
 import { RowSaver } from './row-saver.js';
 import type { SnapshotSet } from './snapshot-set.js';
 
@@ -63,13 +64,22 @@ interface NameChange {
   readonly row: DirentRow | undefined;
 }
 
-/** A row of a file's content, link target or extended attributes that the transaction puts or deletes. */
+/** A row that the transaction puts or deletes. */
 export interface WrittenKey {
   readonly key: Uint8Array;
   readonly isDeleted: boolean;
 }
 
 const LOCKED_TABLES: ReadonlySet<number | undefined> = new Set([TABLES.extent, TABLES.symlink, TABLES.xattr]);
+/** The tables that the guard of replicas watches, besides those of inodes and names. */
+const REPLICA_TABLES: ReadonlySet<number | undefined> = new Set([
+  ...LOCKED_TABLES,
+  TABLES.object,
+  TABLES.objectParts,
+  TABLES.bucket,
+  TABLES.version,
+  TABLES.upload,
+]);
 
 const NO_NAMES: ReadonlyMap<string, NameChange> = new Map();
 
@@ -89,6 +99,7 @@ export interface CommittedState {
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
+  readonly replicas: ReplicaSet;
   readonly countsChanges: boolean;
   readonly changesMin: number;
   readonly hasLocks: boolean;
@@ -113,6 +124,9 @@ export class MetadataTransaction implements Transaction {
   readonly quotas: QuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
+  readonly replicas: ReplicaSet;
+  /** The same for `replica-guard.ts`, which runs only if the pool has a replica. */
+  readonly replicaKeys: WrittenKey[] | undefined;
   /** The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook does not run. */
   unlinked: Set<number> | undefined;
   readonly classWatch: ClassWatch | undefined;
@@ -135,6 +149,8 @@ export class MetadataTransaction implements Transaction {
     this.classWatch = this.classes.areUsed ? new ClassWatch(this, metadataStore.locations) : undefined;
     this.quotas = new QuotaChange(metadataStore.quotas);
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
+    this.replicas = metadataStore.replicas;
+    this.replicaKeys = this.replicas.size > 0 ? [] : undefined;
   }
 
   /** The estimated size of the log entry. */
@@ -155,6 +171,7 @@ export class MetadataTransaction implements Transaction {
   put(key: Uint8Array, value: Uint8Array): void {
     this.save(key);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
+    if (this.replicaKeys !== undefined && REPLICA_TABLES.has(key[0])) this.replicaKeys.push({ key, isDeleted: false });
     if (key[0] === TABLES.extent) this.classWatch?.wroteExtent(key, value);
     this.#tx.put(key, value);
   }
@@ -166,6 +183,7 @@ export class MetadataTransaction implements Transaction {
   delete(key: Uint8Array, valueBytes = 0): void {
     this.save(key, valueBytes);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: true });
+    if (this.replicaKeys !== undefined && REPLICA_TABLES.has(key[0])) this.replicaKeys.push({ key, isDeleted: true });
     this.#tx.delete(key);
   }
 

@@ -1,10 +1,24 @@
 /** The committed replicas of a pool, in memory. */
+import { LRUCache } from 'lru-cache';
+import { repeat, when, type Awaitable } from '../../base/async/awaitable.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
+import type { DirentRow } from '../../index/schema/dirent-row.js';
+import { INODE_HIDDEN, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { decodeReplica, type ReplicaRow } from '../../index/schema/replica-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
+import { isDirectory } from '../api/modes.js';
+import { DIRECTORY_DEPTH_MAX, REPLICA_MEMBERS_MAX } from '../limits.js';
+
+/** The committed rows. */
+export interface ReplicaRows {
+  readonly index: Pick<IndexStore, 'get'>;
+  inode(ino: number): Awaitable<InodeRow | undefined>;
+  dirent(parent: number, name: string): Awaitable<DirentRow | undefined>;
+}
 
 /** The session in the orphan row of a spool. No daemon has this epoch, and no start removes such an orphan while a replica refers to it. */
 export const SPOOL_SESSION = 0;
@@ -15,7 +29,13 @@ export const isChanging = (row: ReplicaRow | undefined): boolean => row?.receipt
 export class ReplicaSet {
   /** The replica that `isChanging`. A pool has at most one. */
   changing: ReplicaRow | undefined;
+  /** Counts how often a replica has begun or ceased to be `changing`. */
+  transitions = 0;
   readonly #rows = new Map<number, ReplicaRow>();
+  /** The replica around each directory, or 0. No directory moves into or out of a replica, so this holds until one begins or ends. */
+  #around: LRUCache<number, number> | undefined;
+
+  constructor(private readonly committed: ReplicaRows) {}
 
   /** Reads the rows, and returns a description of the damage if one cannot be read. */
   async load(index: Pick<IndexStore, 'scan'>): Promise<string | undefined> {
@@ -46,10 +66,42 @@ export class ReplicaSet {
 
   /** Records a committed row; undefined removes it. */
   set(directory: number, row: ReplicaRow | undefined): void {
+    const was = this.#rows.get(directory);
+    if ((was === undefined) !== (row === undefined)) this.#around = undefined;
+    if (isChanging(was) !== isChanging(row)) this.transitions++;
     if (row === undefined) this.#rows.delete(directory);
     else this.#rows.set(directory, row);
     if (isChanging(row)) this.changing = row;
     else if (this.changing?.directory === directory) this.changing = undefined;
+  }
+
+  /** Returns the directory of the replica that a directory is, or lies in. */
+  around(directory: number): Awaitable<number | undefined> {
+    if (this.size === 0) return undefined;
+    const cache = (this.#around ??= new LRUCache({ max: REPLICA_MEMBERS_MAX }));
+    let [at, depth] = [directory, 0];
+    let found: number | undefined;
+    const climbed = repeat(() => {
+      found = this.#rows.has(at) ? at : at === ROOT_INO ? 0 : cache.get(at);
+      if (found !== undefined || ++depth > DIRECTORY_DEPTH_MAX) return false;
+      return when(this.committed.inode(at), (row) => {
+        at = row?.parent ?? 0;
+        return row !== undefined;
+      });
+    });
+    return when(climbed, () => {
+      if (cache !== this.#around) return this.around(directory);
+      if (found !== undefined && depth > 0) cache.set(directory, found);
+      return found === 0 ? undefined : found;
+    });
+  }
+
+  /** Returns the directory of the replica that has an inode. An older version belongs to its bucket, and an orphan to no replica. */
+  of({ ino, mode, links, flags, parent }: InodeRow): Awaitable<number | undefined> {
+    if (this.size === 0 || links === 0) return undefined;
+    if ((flags & INODE_HIDDEN) === 0) return this.around(isDirectory(mode) ? ino : parent);
+    const key = versionLinkKey(ino);
+    return when(this.committed.index.get(key), (value) => value && this.around(decodeVersionLink({ key, value }).bucket));
   }
 
   isSpool(ino: number): boolean {

@@ -99,23 +99,24 @@ export function nameOperations(context: Context): Map<number, Operation> {
 
   function lookup(request: Request): Awaitable<void> {
     const name = checked(decodeName(request));
+    const cachesMiss = namespace.showsOldState !== true;
     const found = retries.isExpected(request.pid)
       ? retries.found(request.pid, () => namespace.lookup(request.ino, name, request))
       : namespace.lookup(request.ino, name, request);
     return when(found, (attributes) => {
       if (attributes === undefined) retries.missed(request.pid, request.ino, name);
-      lookedUp(request, attributes);
+      lookedUp(request, attributes, cachesMiss);
     });
   }
 
-  function lookedUp(request: Request, found: Attributes | undefined): void {
+  function lookedUp(request: Request, found: Attributes | undefined, cachesMiss: boolean): void {
     const valid =
       request.ino === SNAPSHOTS_INO ? { ...validity, entrySeconds: Math.min(validity.entrySeconds, SNAPSHOT_NAME_SECONDS) } : validity;
     if (request.abandoned) {
       // The request was already answered with EINTR, so the kernel never learns of this lookup.
       if (found !== undefined) namespace.forget(found.ino, 1, false);
     } else if (found !== undefined) encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, valid);
-    else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), valid);
+    else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), cachesMiss ? valid : { ...valid, entrySeconds: 0 });
   }
 
   /** Answers with the new entry. */

@@ -179,6 +179,10 @@ export class ControlNamespace implements Namespace {
     return this.#below.full;
   }
 
+  get showsOldState(): boolean {
+    return this.#below.showsOldState === true;
+  }
+
   distrustsCache(ino: Ino): boolean {
     return this.#below.distrustsCache?.(ino) === true;
   }

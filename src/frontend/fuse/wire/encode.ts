@@ -68,15 +68,15 @@ function putTimes(out: Buffer, at: number, atime: Time, mtime: Time, ctime: Time
   putU32(out, at + 56, ctime.nanoseconds);
 }
 
-function attributeSeconds({ fleeting }: Attributes, validity: Validity): number {
-  return fleeting === true ? 0 : validity.attributeSeconds;
+function attributeSeconds({ fleeting, provisional }: Attributes, validity: Validity): number {
+  return fleeting === true || provisional === true ? 0 : validity.attributeSeconds;
 }
 
 /** Writes an inode's fuse_entry_out. */
 export function encodeEntry(out: Buffer, at: number, a: Attributes, validity: Validity): number {
   putU64(out, at, a.ino);
   putU64(out, at + 8, a.generation ?? 0);
-  putU64(out, at + 16, validity.entrySeconds);
+  putU64(out, at + 16, a.provisional === true ? 0 : validity.entrySeconds);
   putU64(out, at + 24, attributeSeconds(a, validity));
   putU64(out, at + 32, 0);
   encodeAttributes(out, at + 40, a);

@@ -2,6 +2,7 @@
  * Finds the route of a request, has it authorised, and runs its operation. A route names every parameter and condition that its operation
  * understands. A request with another sub-resource or condition is refused, and any other parameter is ignored.
  */
+import { ReplicaError } from '../../../namespace/api/replica-error.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
@@ -47,6 +48,11 @@ function routeOf(request: S3Request): [Route, S3Request] {
   return [found, used.length === query.size ? request : { ...request, query: new Map(used) }];
 }
 
+/** An upload may be aborted in a replica too. A deletion of several keys is authorised and refused for each. */
+function changesData({ scope, action }: Route, { method }: S3Request): boolean {
+  return method !== 'GET' && method !== 'HEAD' && scope !== 'keys' && action !== 's3:AbortMultipartUpload';
+}
+
 /** Runs the operation that an authenticated request asks for. @throws OperatingError, which `asS3Error` translates */
 export async function route(context: Context, received: S3Request): Promise<S3Response> {
   const { store, region, hashing, clock, random, encrypted, authoriser, others } = context;
@@ -69,6 +75,7 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
     else call.recheck = await demandOnObject(call, needed, name, content && (() => content(call)));
     if (found.guards?.includes('if-match') === true) await permitConditions(call, name, request.headers);
   }
+  if (changesData(found, request) && (await store.isInReplica(bucket, request.key))) throw new ReplicaError();
   refuseAbsentFeatures(request.headers);
   if (found.encryption === undefined) return found.run(call);
   checkEncryption(call, found.encryption);

@@ -1,6 +1,7 @@
 /** The errors of the S3 API: one list of codes, and the translation of the store's errors into them. */
 import { OperatingError, asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import { LockError } from '../../../namespace/api/locks.js';
+import { ReplicaError } from '../../../namespace/api/replica-error.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
 
 /** The HTTP status and the default message of each code. */
@@ -139,6 +140,7 @@ const BY_REASON: Readonly<Record<ObjectError['reason'], S3ErrorCode>> = {
   InvalidBucketState: 'InvalidBucketState',
   NoObjectLock: 'InvalidRequest',
   MountedExclusively: 'ServiceUnavailable',
+  ReplicaChanging: 'ServiceUnavailable',
   // Clients retry after a 503, and the next attempt opens the new content.
   ObjectChanged: 'ServiceUnavailable',
 };
@@ -165,7 +167,8 @@ const BY_ERRNO: Readonly<Partial<Record<ErrnoName, readonly [S3ErrorCode, string
 export function asS3Error(thrown: unknown): S3Error {
   if (thrown instanceof S3Error) return thrown;
   if (thrown instanceof ObjectError) return new S3Error(BY_REASON[thrown.reason], thrown.message, { cause: thrown });
-  if (thrown instanceof LockError) return new S3Error('AccessDenied', `Access Denied: ${thrown.message}.`, { cause: thrown });
+  if (thrown instanceof LockError || thrown instanceof ReplicaError)
+    return new S3Error('AccessDenied', `Access Denied: ${thrown.message}.`, { cause: thrown });
   const cause = asOperatingError(thrown);
   const [code, message] = BY_ERRNO[cause.code] ?? ['InternalError'];
   return new S3Error(code, message, { cause });

@@ -1,0 +1,84 @@
+/**
+ * Keeps replicas read-only. The guard follows the body of every transaction in a pool that has a replica. Like the guard of locks, it
+ * compares what the transaction wrote with the committed state, so no operation can avoid it.
+ *
+ * It allows what belongs to this pool and not to the copy: quotas, storage classes, the places of data, and the end of an upload. It also
+ * allows the removal and the renaming of a name that a file has outside the replica.
+ */
+import { Buffer } from 'node:buffer';
+import { each, when, type Awaitable } from '../../base/async/awaitable.js';
+import { KeyReader } from '../../index/kv/keys.js';
+import { decodeBucket } from '../../index/schema/bucket-rows.js';
+import { changedInode, INODE_CLASS_MASK, INODE_HAD_NAMES, type InodeRow } from '../../index/schema/inode-row.js';
+import { parseExtentKey, TABLES } from '../../index/schema/tables.js';
+import { sameTime } from '../api/file-clock.js';
+import { isDirectory } from '../api/modes.js';
+import { ReplicaError } from '../api/replica-error.js';
+import { nameOf } from './entry-names.js';
+import { isExempt } from './lock-changes.js';
+import type { MetadataTransaction, WrittenKey } from './metadata-transaction.js';
+import type { ReplicaRows } from './replica-set.js';
+
+const LOCAL_FLAGS = INODE_CLASS_MASK | INODE_HAD_NAMES;
+
+/** @throws ReplicaError */
+export function guardReplicas(change: MetadataTransaction, committed: ReplicaRows): Awaitable<void> {
+  if (isExempt(change, 'replica') || isExempt(change, 'layout') || isExempt(change, 'repair')) return;
+  const { replicas } = change;
+  const names = each(change.names.values(), ({ parent, name }) =>
+    when(refuseIn(replicas.around(parent)), () => when(committed.dirent(parent, name), (old) => refuseIn(replicas.get(old?.ino ?? 0)))),
+  );
+  const inodes = when(names, () =>
+    each(change.inodes, ([ino, after]) => when(change.before(ino), (before) => before && checkInode(change, before, after))),
+  );
+  return when(inodes, () => each(change.replicaKeys ?? [], (key) => checkKey(change, committed, key)));
+}
+
+function refuseIn(replica: Awaitable<unknown>): Awaitable<void> {
+  return when(replica, (found) => {
+    if (found !== undefined) throw new ReplicaError();
+  });
+}
+
+function checkInode(change: MetadataTransaction, before: InodeRow, after: InodeRow | undefined): Awaitable<void> {
+  // The name or the version that an inode loses is judged instead.
+  if (after === undefined || (after.links < before.links && !isDirectory(before.mode))) return;
+  if (!looksSame(before, after)) return refuseIn(change.replicas.of(before));
+  if (after.parent === before.parent) return;
+  return when(change.replicas.of(before), (replica) => (replica === undefined ? undefined : keepHint(change, before, after)));
+}
+
+/** A name outside the replica was renamed. The row must go on leading to the name inside, or the file would become writable. */
+async function keepHint(change: MetadataTransaction, before: InodeRow, after: InodeRow): Promise<void> {
+  if ((await nameOf(change, before)) !== undefined) change.putInode(changedInode(after, { parent: before.parent, cookie: before.cookie }));
+}
+
+/** The ctime and the version number follow from other changes. */
+function looksSame(a: InodeRow, b: InodeRow): boolean {
+  const access = a.mode === b.mode && a.uid === b.uid && a.gid === b.gid && a.lockedUntilMs === b.lockedUntilMs;
+  const content = a.size === b.size && a.generation === b.generation && a.changes === b.changes && a.etag === b.etag;
+  const times = sameTime(a.mtime, b.mtime) && sameTime(a.atime, b.atime);
+  return access && content && times && a.links === b.links && ((a.flags ^ b.flags) & ~LOCAL_FLAGS) === 0;
+}
+
+function checkKey(change: MetadataTransaction, committed: ReplicaRows, { key, isDeleted }: WrittenKey): Awaitable<void> {
+  const { replicas } = change;
+  if (key[0] === TABLES.bucket) return checkBucket(change, committed, Buffer.from(key));
+  const number = new KeyReader(key).number();
+  if (key[0] === TABLES.upload && isDeleted) return;
+  if (key[0] === TABLES.upload || key[0] === TABLES.version) return refuseIn(replicas.around(number));
+  return when(change.before(number), (before) =>
+    when(change.inode(number), (after) => {
+      if (before === undefined || after === undefined || after.links === 0) return;
+      const extent = key[0] === TABLES.extent ? parseExtentKey(key) : undefined;
+      // The file does not show an extent that is garbage or that a snapshot has saved.
+      if (extent !== undefined && (extent.generation !== before.generation || extent.offset >= before.size)) return;
+      return refuseIn(replicas.of(before));
+    }),
+  );
+}
+
+async function checkBucket(change: MetadataTransaction, { index }: ReplicaRows, key: Buffer): Promise<void> {
+  for (const value of [await index.get(key), await change.get(key)])
+    if (value !== undefined) await refuseIn(change.replicas.around(decodeBucket({ key, value }).directory));
+}
