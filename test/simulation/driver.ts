@@ -8,6 +8,7 @@ import { Calm } from './calm.js';
 import { AccountClient } from './clients/account-client.js';
 import { Client } from './clients/client.js';
 import { ObjectClient } from './clients/object-client.js';
+import { ReplicaClient } from './clients/replica-client.js';
 import { SnapshotClient } from './clients/snapshot-client.js';
 import { VersionClient } from './clients/version-client.js';
 import { Faults } from './world/faults.js';
@@ -27,7 +28,7 @@ const PATIENCE_MS = 100;
 const TAKEOVERS_MAX = 5;
 const READ_ALL_MS = 10 * 60_000;
 
-type OtherClient = AccountClient | ObjectClient | SnapshotClient | VersionClient;
+type OtherClient = AccountClient | ObjectClient | ReplicaClient | SnapshotClient | VersionClient;
 
 export interface Result {
   /** Two runs of one history have the same. */
@@ -94,6 +95,7 @@ class Driver {
     const kinds = new Set(history.steps.map(({ kind }) => kind));
     if (kinds.has('accounts')) this.#others.push(new AccountClient(this.world, 'accounts'));
     if (kinds.has('objects')) this.#others.push(new ObjectClient(this.world, 'bucket'));
+    if (kinds.has('replicas')) this.#others.push(new ReplicaClient(this.world, 'replicas'));
     if (kinds.has('snapshots')) this.#others.push(new SnapshotClient(this.world, this.clients));
     if (kinds.has('versions')) this.#others.push(new VersionClient(this.world, history.bucket ?? 'versioned'));
   }
@@ -161,6 +163,8 @@ class Driver {
         return this.#startOther(step, AccountClient, (client, random) => client.start(random));
       case 'objects':
         return this.#startOther(step, ObjectClient, (client, random) => client.start(random));
+      case 'replicas':
+        return this.#startOther(step, ReplicaClient, (client, random) => client.start(random));
       case 'snapshots':
         return this.#startOther(step, SnapshotClient, (client, random) => client.start(step.operation, random));
       case 'versions':
@@ -213,7 +217,7 @@ class Driver {
 
   /** Skips the step if its client is busy. */
   async #startOther<T extends OtherClient>(
-    step: Extract<Step, { kind: 'accounts' | 'objects' | 'snapshots' | 'versions' }>,
+    step: Extract<Step, { kind: 'accounts' | 'objects' | 'replicas' | 'snapshots' | 'versions' }>,
     type: new (...parameters: never[]) => T,
     start: (client: T, random: Random) => void,
   ): Promise<void> {
@@ -396,7 +400,7 @@ class Driver {
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of 'berpuzxABCEGIKLMNOPRSTUVWX') expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
+    for (const table of 'berpuzxABCEFGIJKLMNOPQRSTUVWX') expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();
     await world.stop();

@@ -19,6 +19,7 @@ export type Step =
   | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
   /** One change of the users, groups, roles, policies and keys. */
   | { readonly kind: 'accounts'; readonly seed: number; readonly afterMs: number }
+  | { readonly kind: 'replicas'; readonly seed: number; readonly afterMs: number }
   /** The operator defines, removes or sets a storage class, or groups disks. */
   | { readonly kind: 'classes'; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
@@ -166,7 +167,7 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  return withBackups(withEncoding(withClasses(withAccounts(withVersions({ seed, shape, clients, steps: mixed })))));
+  return withBackups(withEncoding(withClasses(withAccounts(withReplicas(withVersions({ seed, shape, clients, steps: mixed }))))));
 }
 
 /** In a history that rewrites data, adds an index backup after a third of the steps, and a return to it after two thirds. */
@@ -205,6 +206,17 @@ function withAccounts(history: History): History {
   const steps = history.steps.flatMap((each): readonly Step[] => {
     if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 30 : 8) !== 0) return [each];
     return [{ kind: 'accounts', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) }, each];
+  });
+  return { ...history, steps };
+}
+
+/** In half of the histories without another user of snapshots, adds transfers into a replica. One comes just before each crash. */
+function withReplicas(history: History): History {
+  const random = seededRandom(Math.imul(history.seed, 0x27d4eb2f) ^ 0x3c6ef372);
+  if (random.below(2) !== 0 || history.steps.some(({ kind }) => kind === 'snapshots')) return history;
+  const steps = history.steps.flatMap((each): readonly Step[] => {
+    if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 60 : 15) !== 0) return [each];
+    return [{ kind: 'replicas', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 100 : 400) }, each];
   });
   return { ...history, steps };
 }
@@ -296,6 +308,7 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
       return { kind, client, operation: weighted(random, operationWeights), seed, afterMs };
     }
     case 'accounts':
+    case 'replicas':
     case 'classes':
     case 'objects':
       return { kind, seed, afterMs: pause(random) };
@@ -365,6 +378,7 @@ export function describeStep(step: Step): string {
     case 'operation':
       return `client ${step.client}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
     case 'accounts':
+    case 'replicas':
     case 'classes':
       return `${step.kind} (${step.seed}), then ${step.afterMs} ms`;
     case 'objects':

@@ -4,6 +4,7 @@
  */
 import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { INODE_HIDDEN } from '../../index/schema/inode-row.js';
+import { decodeReplica } from '../../index/schema/replica-rows.js';
 import { direntKey, TABLES } from '../../index/schema/tables.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import {
@@ -20,6 +21,7 @@ import { versionIdText } from '../../namespace/api/version-ids.js';
 import { newestOlder, putVersion } from '../../namespace/objects/history.js';
 import { findObject, type TreeReader } from '../../namespace/objects/key-lookup.js';
 import { toText } from '../../namespace/objects/keys.js';
+import { isChanging } from '../../namespace/transactions/replica-set.js';
 import { attempt, inodeAt, rowsOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
@@ -34,10 +36,13 @@ export async function checkVersions(reading: Reading, findings: Findings, { dama
   const versioned = new Set<number>();
   for await (const { directory, versioning } of rowsOf(reading, TABLES.bucket, decodeBucket))
     if (versioning !== undefined) versioned.add(directory);
+  // A replica gets the versions of a key one by one.
+  let isSettled = true;
+  for await (const replica of rowsOf(reading, TABLES.replica, decodeReplica)) isSettled &&= !isChanging(replica);
   let previous: VersionRow | undefined;
   for await (const row of rowsOf(reading, TABLES.version, decodeVersion)) {
     await checkVersion(reading, findings, row, versioned.has(row.bucket));
-    if (versioned.has(row.bucket) && (previous?.bucket !== row.bucket || previous.key !== row.key))
+    if (isSettled && versioned.has(row.bucket) && (previous?.bucket !== row.bucket || previous.key !== row.key))
       await checkLatest(reading, findings, row);
     previous = row;
   }

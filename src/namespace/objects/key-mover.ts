@@ -93,7 +93,12 @@ export class KeyMover {
   }
 
   async #hasEscapedKeys({ directory }: Bucket): Promise<boolean> {
-    return (await this.#options.metadataStore.dirent(directory, ESCAPED_KEYS_DIRECTORY)) !== undefined;
+    const { metadataStore } = this.#options;
+    // The keys of a replica move when its sender moves them.
+    return (
+      (await metadataStore.dirent(directory, ESCAPED_KEYS_DIRECTORY)) !== undefined &&
+      (await metadataStore.replicas.around(directory)) === undefined
+    );
   }
 
   async #runRound(): Promise<void> {

@@ -92,6 +92,7 @@ export class Publication {
 
   async #apply(): Promise<void> {
     const { parts, directory } = this;
+    if (this.#row.receipt.recovery !== parts.metadataStore.changesMin) refuse('ESTALE', 'the index was recovered during the transfer');
     if (this.#row.receipt.cursor?.stage === 'clear') await this.#clear();
     const { transfer, data, records, before, work } = this.#row.receipt;
     const base = transfer.base && this.#state(this.#snapshot(work ?? before));

@@ -51,7 +51,7 @@ export class Sender implements Outgoing {
       since && (await stateOf(metadataStore, pool, since, row.ino)),
       await stateOf(metadataStore, pool, snapshot, row.ino),
     ];
-    const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), target, ...(base && { base }) };
+    const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
     return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only);
   }
 

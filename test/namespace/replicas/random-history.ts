@@ -36,6 +36,9 @@ export class RandomHistory {
       else if (['EIO', 'EFBIG'].includes(await codeOf(() => this.#other()))) throw new Error('a change has failed');
     }
     await this.#files.close();
+    // No delayed move of a key may change the tree after this.
+    await this.namespace.idle();
+    this.namespace.objects.keyMover.close();
   }
 
   #pick<T>(list: readonly T[]): T {
