@@ -1,9 +1,9 @@
 /** Creates the client of an S3 store. The AWS SDK is loaded at the first call, so a pool without stores never pays for it. */
 import { readAuthorities } from '../../base/crypto/authorities.js';
-import type { ObjectClient } from '../object/object-client.js';
 import { parseStoreAddress } from './address.js';
 import type { StoreCredentials } from './credentials.js';
 import { TIMEOUT_MS } from './limits.js';
+import type { VersionedClient } from './versioned-client.js';
 
 let poolTimeoutMs = (): number => TIMEOUT_MS;
 
@@ -16,7 +16,7 @@ export function followStoreTimeout(timeoutMs: () => number): void {
  * Returns a client without contacting the store.
  * @throws OperatingError EINVAL for an invalid address, or the error of reading its `ca` file
  */
-export async function connectS3(address: string, timeoutMs?: number, keys?: StoreCredentials): Promise<ObjectClient> {
+export async function connectS3(address: string, timeoutMs?: number, keys?: StoreCredentials): Promise<VersionedClient> {
   const parsed = parseStoreAddress(address);
   const ca = parsed.ca === undefined ? undefined : await readAuthorities(parsed.ca);
   const { S3ObjectClient } = await import('./s3-client.js');

@@ -71,7 +71,7 @@ function refusal(status: number, name: string, message: string, disk: string): S
   const answer = isS3 ? `${name}: ${message}` : `HTTP status ${status}`;
   const fail = (code: ErrnoName, what: string, more: { hint?: string; transience?: Transience } = {}): StoreError =>
     new StoreError(code, `${what} (${answer})`, { disk, status, ...more });
-  if (name === 'NoSuchKey') return fail('ENOENT', 'the store has no such object');
+  if (name === 'NoSuchKey' || name === 'NoSuchVersion') return fail('ENOENT', 'the store has no such object');
   if (name === 'NoSuchBucket')
     return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
   if (status === 507 || FULL.test(name)) return fail('ENOSPC', 'the store is full');

@@ -46,6 +46,8 @@ export const FAILED_ATTEMPTS_MAX = 5;
 
 /** A body is sent in pieces of this size, each of which counts as progress. */
 export const SEND_PIECE_BYTES = 512 * KiB;
+/** Replaces that under a bandwidth limit, so that the pauses stay far below the time-out. */
+export const PACED_PIECE_BYTES = 64 * KiB;
 /** A larger body waits for "100 Continue". A server that refuses it unread resets the connection, and its answer would be lost. */
 export const CONTINUE_BYTES_MIN = 256 * KiB;
 /** The body is sent anyway after this time, because some proxies ignore the expectation. */

@@ -14,6 +14,7 @@ import { isTransient, statusOf } from './failures.js';
 import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS } from './limits.js';
 import type { Attempt, Requests } from './requests.js';
 import { UploadBody } from './upload-body.js';
+import type { WriteOptions } from './versioned-client.js';
 
 /** Without `crc32`, a large body has a Content-MD5. A small one always has a signed SHA-256. */
 type Header = 'expect' | 'crc32' | 'condition';
@@ -55,7 +56,7 @@ export class ObjectWriter {
   ) {}
 
   /** @throws OperatingError with the status 412 if the object exists */
-  async put(key: string, content: readonly Uint8Array[]): Promise<PutObjectCommandOutput> {
+  async put(key: string, content: readonly Uint8Array[], options: WriteOptions = {}): Promise<PutObjectCommandOutput> {
     const nowMs = this.clock.monotonicMs();
     // Node has CRC-32 since 20.15.
     const large: Header[] = 'crc32' in (zlib as object) ? ['expect', 'crc32'] : ['expect'];
@@ -65,11 +66,11 @@ export class ObjectWriter {
     let refusal: OperatingError | undefined;
     for (const omitted of [[], ...FALLBACKS.filter((each) => each.every((header) => wanted.includes(header)))]) {
       const sent = new Set(wanted.filter((header) => !omitted.includes(header)));
-      const answer = await this.#send(key, content, sent).catch(asOperatingError);
+      const answer = await this.#send(key, content, sent, options).catch(asOperatingError);
       if (answer instanceof OperatingError) {
         if (statusOf(answer) === EXPECTATION_FAILED && sent.has('expect')) {
           this.#refusedMs.set('expect', this.clock.monotonicMs());
-          return this.put(key, content);
+          return this.put(key, content, options);
         }
         if (!mayRefuseHeader(answer, sent)) throw refusal !== undefined && answer.code === 'ENOTCONN' ? refusal : answer;
         refusal ??= answer;
@@ -81,7 +82,12 @@ export class ObjectWriter {
     throw must(refusal, 'the first attempt is always made');
   }
 
-  async #send(key: string, content: readonly Uint8Array[], headers: ReadonlySet<Header>): Promise<PutObjectCommandOutput> {
+  async #send(
+    key: string,
+    content: readonly Uint8Array[],
+    headers: ReadonlySet<Header>,
+    options: WriteOptions,
+  ): Promise<PutObjectCommandOutput> {
     const bytes = lengthOf(content);
     // The SDK hashes a buffer with SHA-256 on the event loop. A stream is sent unsigned and uncopied, and its checksum protects it.
     const isStreamed = bytes >= CONTINUE_BYTES_MIN;
@@ -90,11 +96,11 @@ export class ObjectWriter {
       Key: key,
       ContentLength: bytes,
       ChecksumCRC32: headers.has('crc32') ? crc32Of(content) : undefined,
-      ContentMD5: isStreamed && !headers.has('crc32') ? await md5Of(content, this.clock) : undefined,
+      ContentMD5: (isStreamed || options.needsChecksum === true) && !headers.has('crc32') ? await md5Of(content, this.clock) : undefined,
       IfNoneMatch: headers.has('condition') ? '*' : undefined,
     };
     const send = async (attempt: Attempt): Promise<PutObjectCommandOutput> => {
-      const body = isStreamed ? new UploadBody(content, attempt, this.clock) : undefined;
+      const body = isStreamed ? new UploadBody(content, attempt, this.clock, options.pace) : undefined;
       const command = new PutObjectCommand({ ...input, Body: body ?? Buffer.concat(content) });
       if (headers.has('expect'))
         command.middlewareStack.add(
@@ -109,6 +115,7 @@ export class ObjectWriter {
       if (headers.has('expect') && body?.wasInvited === false) this.#refusedMs.set('expect', this.clock.monotonicMs());
       return answer;
     };
+    if (!isStreamed) await options.pace?.(bytes);
     return this.requests.run(send, { uploadBytes: bytes });
   }
 }

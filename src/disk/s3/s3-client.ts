@@ -6,7 +6,7 @@ import { DeleteObjectCommand, DeleteObjectsCommand, GetObjectCommand, ListObject
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { lengthOf } from '../../base/data/bytes.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import type { ListedPage, ListOptions, ObjectClient } from '../object/object-client.js';
+import type { ListedPage, ListOptions } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
 import { harmfulSetting } from './bucket-settings.js';
 import { credentialsFor, type StoreCredentials } from './credentials.js';
@@ -19,8 +19,10 @@ import {
   KEYS_PER_REQUEST_MAX,
   SMALL_CONNECTIONS_MAX,
 } from './limits.js';
+import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
 import { Requests, type Attempt } from './requests.js';
+import type { VersionedClient, Versions, WriteOptions } from './versioned-client.js';
 
 /** No object of a disk begins with this, so listing it costs the store little. */
 const NO_KEY = 'ostraka.none';
@@ -67,7 +69,8 @@ function createSdkClient(
   });
 }
 
-export class S3ObjectClient implements ObjectClient {
+export class S3ObjectClient implements VersionedClient {
+  readonly versions: Versions;
   readonly address: string;
   readonly capacityBytes: number | undefined;
   readonly #sdk: S3Client;
@@ -92,6 +95,7 @@ export class S3ObjectClient implements ObjectClient {
       this.#sdk.send(new ListObjectsV2Command({ Bucket: this.#bucket, Prefix: this.#prefix + NO_KEY, MaxKeys: 1 }), { abortSignal });
     this.#requests = new Requests({ address, clock: systemClock, random: systemRandom, timeoutMs, ping });
     this.#writer = new ObjectWriter(this.#sdk, this.#requests, this.#bucket, systemClock);
+    this.versions = new ObjectVersions(this.#sdk, this.#requests, { address, bucket: this.#bucket, prefix: this.#prefix });
   }
 
   isAlive(): boolean {
@@ -107,9 +111,9 @@ export class S3ObjectClient implements ObjectClient {
     return this.#settings.harmful;
   }
 
-  async create(key: string, content: readonly Uint8Array[]): Promise<void> {
+  async create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {
     for (let rounds = 1; ; rounds++) {
-      const error = await this.#put(key, content).then(ignore, asOperatingError);
+      const error = await this.#put(key, content, options).then(ignore, asOperatingError);
       if (error === undefined) return;
       const exists = statusOf(error) === 412;
       // MinIO resets the connection while it refuses a large body, so its answer is lost.
@@ -126,8 +130,8 @@ export class S3ObjectClient implements ObjectClient {
     }
   }
 
-  async #put(key: string, content: readonly Uint8Array[]): Promise<void> {
-    const { ETag, VersionId = 'null' } = await this.#writer.put(this.#prefix + key, content);
+  async #put(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {
+    const { ETag, VersionId = 'null' } = await this.#writer.put(this.#prefix + key, content, options);
     // A gateway's own page may have the status 200 too.
     if (ETag === undefined)
       throw new OperatingError('EIO', 'the answer to a write is not that of an S3 store', { disk: this.address, path: key });
@@ -145,11 +149,16 @@ export class S3ObjectClient implements ObjectClient {
     throw new OperatingError('EEXIST', 'the store already has another object with this key', { disk: this.address, path: key });
   }
 
-  async read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal): Promise<Buffer> {
+  async read(
+    key: string,
+    range?: { readonly offset: number; readonly bytes: number },
+    signal?: AbortSignal,
+    version?: string,
+  ): Promise<Buffer> {
     // HTTP has no empty range.
     const header = range && `bytes=${range.offset}-${range.offset + Math.max(1, range.bytes) - 1}`;
     const get = async ({ signal: abortSignal, received }: Attempt): Promise<Buffer> => {
-      const command = new GetObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key, Range: header });
+      const command = new GetObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key, Range: header, VersionId: version });
       const { Body, ContentRange } = await this.#sdk.send(command, { abortSignal });
       // A server may ignore the range, and send the whole object.
       let position = Number(/^bytes (\d+)-/.exec(ContentRange ?? '')?.[1] ?? 0);

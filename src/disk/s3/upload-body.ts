@@ -3,8 +3,10 @@ import { ClientRequest } from 'node:http';
 import { Readable } from 'node:stream';
 import type { Clock } from '../../base/async/clock.js';
 import { unacknowledgedBytes } from '../../base/async/send-queues.js';
-import { CONTINUE_WAIT_MS, SEND_PIECE_BYTES } from './limits.js';
+import { ignoreFailure } from '../../base/errors.js';
+import { CONTINUE_WAIT_MS, PACED_PIECE_BYTES, SEND_PIECE_BYTES } from './limits.js';
 import type { Attempt } from './requests.js';
+import type { WriteOptions } from './versioned-client.js';
 
 export class UploadBody extends Readable {
   /** Whether the store has answered "100 Continue". */
@@ -12,18 +14,25 @@ export class UploadBody extends Readable {
   readonly #pieces: Uint8Array[] = [];
   readonly #attempt: Attempt;
   readonly #clock: Clock;
+  readonly #pace: WriteOptions['pace'];
 
-  constructor(content: readonly Uint8Array[], attempt: Attempt, clock: Clock) {
+  constructor(content: readonly Uint8Array[], attempt: Attempt, clock: Clock, pace?: WriteOptions['pace']) {
     super({ highWaterMark: 1 });
+    const pieceBytes = pace === undefined ? SEND_PIECE_BYTES : PACED_PIECE_BYTES;
     for (const buffer of content)
-      for (let at = 0; at < buffer.length; at += SEND_PIECE_BYTES) this.#pieces.push(buffer.subarray(at, at + SEND_PIECE_BYTES));
+      for (let at = 0; at < buffer.length; at += pieceBytes) this.#pieces.push(buffer.subarray(at, at + pieceBytes));
+    this.#pace = pace;
     this.#attempt = attempt;
     this.#clock = clock;
   }
 
   override _read(): void {
     this.#attempt.sent();
-    this.push(this.#attempt.signal.aborted ? null : (this.#pieces.shift() ?? null));
+    const piece = this.#attempt.signal.aborted ? undefined : this.#pieces.shift();
+    if (piece === undefined || this.#pace === undefined) return void this.push(piece ?? null);
+    this.#pace(piece.length)
+      .catch(ignoreFailure)
+      .then(() => this.push(this.#attempt.signal.aborted ? null : piece), ignoreFailure);
   }
 
   /** The SDK calls this with its request, which it exposes in no other way. */

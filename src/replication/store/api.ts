@@ -1,23 +1,27 @@
 /**
  * The interface of a backup store: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the format.
  *
- * An address is that of a disk in a store (../../disk/s3/address.ts), and its credentials are found in the same way. Key derivation blocks
+ * An address is that of a disk in a store (../../disk/s3/address.ts). Key derivation blocks
  * the thread, so the work is divided. The daemon reads the header (`readStoreHeader`). The command makes or opens a key slot (keys.ts), and
  * gives the daemon only the master key, with which the daemon creates or opens the store (open-store.ts).
  */
 import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
-import { KEY_SLOTS_MAX, keySlotSchema } from '../../base/crypto/key-slot-format.js';
+import { KEY_SLOTS_MAX, keySlotSchema, macSchema } from '../../base/crypto/key-slot-format.js';
 import { integer, text, uuid } from '../../base/data/schemas.js';
 import type { Uuid } from '../../base/data/ids.js';
+import type { StoreCredentials } from '../../disk/s3/credentials.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
 import type { Incoming, Outgoing } from '../../namespace/api/replicas.js';
+import type { ObjectOptions } from './packs/objects.js';
 
 /** The only object that is not sealed. It holds no secret. A store without slots is not encrypted. */
 export const storeHeaderSchema = v.object({
   format: v.literal('ostraka-backup'),
   version: integer(1),
   id: uuid,
+  /** Shows whether a master key is this store's. */
+  keyCheck: macSchema,
   slots: v.pipe(v.array(keySlotSchema), v.maxLength(KEY_SLOTS_MAX)),
 });
 export type StoreHeader = v.InferOutput<typeof storeHeaderSchema>;
@@ -26,14 +30,11 @@ export type StoreHeader = v.InferOutput<typeof storeHeaderSchema>;
 export const storeKeySchema = v.object({ store: uuid, master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))) });
 export type StoreKey = v.InferOutput<typeof storeKeySchema>;
 
-export interface StoreOptions {
-  readonly address: string;
+export interface StoreOptions extends ObjectOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** Ends every call on the store with ECANCELED. What was uploaded stays for the next transfer. */
-  readonly signal?: AbortSignal | undefined;
-  /** Is awaited before each piece of an upload or download, and so limits the bandwidth. It must resolve or reject when `signal` aborts. */
-  readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
+  /** Without them, the credentials are found as for a disk. */
+  readonly credentials?: StoreCredentials | undefined;
 }
 
 /** A point in time. */
@@ -61,6 +62,8 @@ export interface IncomingOptions {
 
 export interface Expired {
   readonly removedPoints: number;
+  /** The points that Object Lock still retains. They stay listed, and can be restored. */
+  readonly retainedPoints: number;
   readonly freedBytes: number;
   /** What was uploaded again to free sparse packs. */
   readonly rewrittenBytes: number;
@@ -73,7 +76,7 @@ export interface CheckOptions {
   readonly points?: readonly Point[] | undefined;
   /** If it is false, the check reads only the trees, and sees that the packs exist. The default is true. */
   readonly readsData?: boolean | undefined;
-  /** Counts stored bytes. */
+  /** Counts the stored bytes, and an estimate for the trees. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
 }
 
@@ -88,7 +91,7 @@ export interface Checked {
 
 /**
  * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full store), EBADMSG for an altered or
- * missing object, and EBUSY if another machine is writing. `incoming` and `expire` must not overlap on one machine either.
+ * missing object, and EBUSY if another writer has changed the store meanwhile. `incoming` and `expire` are writers.
  */
 export interface BackupStore {
   /** The bytes that this instance has sent and fetched. */

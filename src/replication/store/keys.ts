@@ -6,20 +6,24 @@ import type { Secret } from '../../base/crypto/secret.js';
 import { newUuid } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
 import type { StoreHeader, StoreKey } from './api.js';
-
-export const FORMAT_VERSION = 1;
+import { FORMAT_VERSION } from './header.js';
+import { Sealer } from './packs/sealer.js';
 
 /** Returns what `createStore` needs. */
 export async function newStoreKey(
   environment: { readonly clock: Clock; readonly random: Random },
   secret: Secret | 'unencrypted',
 ): Promise<{ readonly header: StoreHeader; readonly key: StoreKey }> {
-  const header = { format: 'ostraka-backup', version: FORMAT_VERSION, id: newUuid(environment.random) } as const;
-  if (secret === 'unencrypted') return { header: { ...header, slots: [] }, key: { store: header.id } };
+  const id = newUuid(environment.random);
+  const described = (key: StoreKey, slots: StoreHeader['slots']): { header: StoreHeader; key: StoreKey } => {
+    const { keyCheck } = new Sealer(key, environment.random);
+    return { header: { format: 'ostraka-backup', version: FORMAT_VERSION, id, keyCheck, slots }, key };
+  };
+  if (secret === 'unencrypted') return described({ store: id }, []);
   if (secret.length === 0) refuse('EINVAL', 'the key of the backup is empty');
   const keys = new PoolKeys(environment.random.bytes(KEY_BYTES));
-  const slot = await createSlot(environment, keys, header.id, { number: 1, kind: 'key-file', secret });
-  return { header: { ...header, slots: [slot] }, key: { store: header.id, master: keys.exportMaster().toString('hex') } };
+  const slot = await createSlot(environment, keys, id, { number: 1, kind: 'key-file', secret });
+  return described({ store: id, master: keys.exportMaster().toString('hex') }, [slot]);
 }
 
 /** @throws OperatingError ENOKEY if the store needs a secret; EACCES for a wrong one; EINVAL if the store has no key */

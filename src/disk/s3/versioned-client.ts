@@ -1,0 +1,50 @@
+/** What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. It does not load the AWS SDK. */
+import type { ListedObject, ObjectClient } from '../object/object-client.js';
+
+export interface WriteOptions {
+  /** Is awaited before each piece of the body is sent. */
+  readonly pace?: ((bytes: number) => Promise<void>) | undefined;
+  /** A bucket with Object Lock refuses even a small body without a checksum. */
+  readonly needsChecksum?: boolean;
+}
+
+export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';
+
+/** A setting that the store lacks or does not show counts as off. */
+export interface Protection {
+  readonly isVersioned: boolean;
+  readonly hasLock: boolean;
+  /** What Object Lock gives each new object. */
+  readonly retention?: { readonly mode: RetentionMode; readonly seconds: number } | undefined;
+}
+
+export interface ListedVersion extends ListedObject {
+  readonly version: string;
+  readonly isMarker: boolean;
+}
+
+export interface VersionCursor {
+  readonly key: string;
+  readonly version: string | undefined;
+}
+
+export interface VersionPage {
+  /** In the order of their keys. A key's versions are listed newest first, apart from its delete markers. */
+  readonly versions: readonly ListedVersion[];
+  readonly next: VersionCursor | undefined;
+}
+
+export interface Versions {
+  protection(): Promise<Protection>;
+  list(prefix: string, from?: VersionCursor): Promise<VersionPage>;
+  /** Deletes a version for good. A missing one is no error. @throws OperatingError EACCES if the store refuses, as Object Lock does */
+  delete(key: string, version: string): Promise<void>;
+  /** Makes the retention of a version last at least until this time. */
+  retain(key: string, version: string, mode: RetentionMode, untilSeconds: number): Promise<void>;
+}
+
+export interface VersionedClient extends ObjectClient {
+  readonly versions: Versions;
+  create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void>;
+  read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal, version?: string): Promise<Buffer>;
+}

@@ -1,0 +1,169 @@
+/**
+ * The numbered records of a store. A record is the manifest of a point, the checkpoint of a transfer, or a note of an expiry. A point exists
+ * for as long as its record does. Of the other records, only the newest counts.
+ *
+ * A writer may create only the record that follows the last one it has seen, so of two writers one fails. No lock has to time out.
+ */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { inParallel } from '../../base/async/in-parallel.js';
+import { flag, integer, text } from '../../base/data/schemas.js';
+import { ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
+import { positionSchema, transferSchema } from '../../index/schema/replica-rows.js';
+import { BLOCK_BYTES_MAX, REQUESTS_MAX } from '../limits.js';
+import type { Objects, StoredObject } from './packs/objects.js';
+import type { Sealer } from './packs/sealer.js';
+
+const whole = integer(0);
+/** A sum of sparse files may pass 2^53. */
+const sum = v.number();
+/** A listing is repeated this often while a writer keeps replacing its newest record. */
+const LOADS_MAX = 5;
+
+/** `root` has one character for each byte. */
+const treeSchema = v.object({ root: text, top: whole, nodes: whole, bytes: sum });
+export type Tree = v.InferOutput<typeof treeSchema>;
+
+const manifestSchema = v.object({
+  transfer: transferSchema,
+  tree: treeSchema,
+  finishedSeconds: whole,
+  addedBytes: whole,
+  hasAccounts: flag,
+  /** Object Lock retains the header and all packs of the point at least until then. */
+  retainedUntilSeconds: whole,
+});
+export type Manifest = v.InferOutput<typeof manifestSchema>;
+
+const checkpointSchema = v.object({
+  transfer: transferSchema,
+  /** The number of the record with which the writer began. It is absent once that writer can no longer succeed. */
+  run: v.optional(whole),
+  baseRoot: text,
+  tree: treeSchema,
+  position: positionSchema,
+  /** The last `node` or `update`, and the node that `keep` refers to. */
+  node: whole,
+  base: whole,
+  addedBytes: whole,
+});
+export type Checkpoint = v.InferOutput<typeof checkpointSchema>;
+
+const recordSchema = v.object({
+  point: v.optional(manifestSchema),
+  checkpoint: v.optional(checkpointSchema),
+  /** The numbers of the points that should exist. */
+  points: v.array(whole),
+  /** What a sweep would find: nothing, what points no longer need, or what an interrupted transfer left. */
+  garbage: v.picklist(['none', 'expired', 'leftovers']),
+  sweptSeconds: whole,
+});
+export type LogRecord = v.InferOutput<typeof recordSchema>;
+
+export interface LogState {
+  /** The highest number in use, or 0. */
+  readonly last: number;
+  /** The newest authentic record. It has no checkpoint unless it is the last. */
+  readonly head: LogRecord | undefined;
+  readonly points: ReadonlyMap<number, Manifest>;
+  /** The records that are not authentic, and may be points. */
+  readonly damaged: readonly number[];
+  readonly objects: ReadonlyMap<number, StoredObject>;
+}
+
+export const recordKey = (number: number): string => `log/${String(number).padStart(10, '0')}`;
+
+/** Returns the points that the next record must list. */
+export function expectedPoints({ head, points, damaged }: LogState): number[] {
+  return [...new Set([...(head?.points ?? []), ...points.keys(), ...damaged])].sort((a, b) => a - b);
+}
+
+export class Log {
+  /** A record never changes. Only the manifest of each is kept, or undefined if it has none. */
+  readonly #known = new Map<number, Manifest | undefined>();
+  #head: { readonly number: number; readonly record: LogRecord } | undefined;
+
+  constructor(
+    private readonly objects: Objects,
+    private readonly sealer: Sealer,
+  ) {}
+
+  async #list(): Promise<Map<number, StoredObject>> {
+    const listed = (await this.objects.list('log/')).filter(({ key }) => /^log\/[0-3]\d{9}$/.test(key));
+    return new Map(listed.map((object) => [Number(object.key.slice(4)), object] as const).sort(([a], [b]) => a - b));
+  }
+
+  #learn(number: number, record: LogRecord): void {
+    this.#known.set(number, record.point);
+    if (number >= (this.#head?.number ?? 0)) this.#head = { number, record };
+  }
+
+  /** Returns false if the record is gone. */
+  async #read(number: number, object: StoredObject): Promise<boolean> {
+    const block = await this.objects.read(object, 0, Math.min(object.bytes, BLOCK_BYTES_MAX));
+    const content = block && (await this.sealer.openBlock(object.key, block));
+    const parsed = v.safeParse(v.pipe(text, v.parseJson(), recordSchema), content?.toString());
+    if (parsed.success) this.#learn(number, parsed.output);
+    return block !== undefined;
+  }
+
+  async load(): Promise<LogState> {
+    for (let loads = 0; loads < LOADS_MAX; loads++) {
+      const objects = await this.#list();
+      if (this.#head !== undefined && !objects.has(this.#head.number)) {
+        this.#known.clear();
+        this.#head = undefined;
+      }
+      const unknown = [...objects].filter(([number]) => !this.#known.has(number));
+      if ((await inParallel(unknown, REQUESTS_MAX, ([number, object]) => this.#read(number, object))).includes(false)) continue;
+      const [numbers, points] = [[...objects.keys()], new Map<number, Manifest>()];
+      for (const number of numbers) {
+        const manifest = this.#known.get(number);
+        if (manifest !== undefined) points.set(number, manifest);
+      }
+      const [last = 0, { number: newest = 0, record } = {}] = [numbers.at(-1), this.#head];
+      const damaged = numbers.filter((number) => !this.#known.has(number) && (number > newest || record?.points.includes(number)));
+      return { last, head: record && (newest === last ? record : { ...record, checkpoint: undefined }), points, damaged, objects };
+    }
+    throw this.#busy();
+  }
+
+  #busy(): OperatingError {
+    const hint = 'Nothing was lost. Let only one pool write to this address, and run the backup again.';
+    return this.objects.failure('EBUSY', 'another writer has changed the backup meanwhile', hint);
+  }
+
+  /**
+   * Creates the record after `last`, and deletes the one that it supersedes. Returns the records that exist afterwards.
+   * @throws OperatingError EBUSY if `last` is no longer the last
+   */
+  async append(last: number, record: LogRecord): Promise<ReadonlyMap<number, StoredObject>> {
+    const [number, key] = [last + 1, recordKey(last + 1)];
+    const lastOf = (listed: ReadonlyMap<number, StoredObject>): number => [...listed.keys()].at(-1) ?? 0;
+    // Some stores ignore the condition of a write.
+    if (lastOf(await this.#list()) !== last) throw this.#busy();
+    await this.objects.create(key, [await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)))]).catch((thrown: unknown) => {
+      throw isErrno(thrown, 'EEXIST') ? this.#busy() : thrown;
+    });
+    const listed = await this.#list();
+    if (lastOf(listed) > number) {
+      // Either another writer has continued from this record, or the number was free only because its record had been superseded.
+      const { head, objects } = await this.load();
+      if (head?.points.includes(number) === true) return objects;
+      const own = objects.get(number);
+      if (own !== undefined) await this.objects.delete(own);
+      throw this.#busy();
+    }
+    this.#learn(number, record);
+    const previous = listed.get(last);
+    // The next sweep deletes it otherwise.
+    if (previous !== undefined && this.isSuperseded(last) && this.objects.protection.retention === undefined)
+      await this.objects.delete(previous).catch(ignoreFailure);
+    return listed;
+  }
+
+  /** Whether a record is known to be neither a point nor the newest. */
+  isSuperseded(number: number): boolean {
+    return number < (this.#head?.number ?? 0) && this.#known.has(number) && this.#known.get(number) === undefined;
+  }
+}

@@ -1,0 +1,128 @@
+/** Sends a point, or a part of it. It gathers the changes in windows, and fetches the data of a few windows ahead. */
+import { Buffer } from 'node:buffer';
+import { assert } from '../../base/assert.js';
+import { isUuid } from '../../base/data/ids.js';
+import { allSettled, ignoreFailure } from '../../base/errors.js';
+import { checksum } from '../../base/native/checksums.js';
+import type { Transfer } from '../../index/schema/replica-rows.js';
+import type { Outgoing } from '../../namespace/api/replicas.js';
+import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption } from '../../namespace/api/tree-changes.js';
+import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
+import type { Manifest } from './log.js';
+import type { StoreParts } from './parts.js';
+import { PointWalk, select, type Selection, type Step } from './point-walk.js';
+import { ACCOUNTS, decodePiece, ROW, rowKey, slicePiece } from './rows.js';
+
+/** About what a change takes apart from its large fields. */
+const CHANGE_BYTES = 256;
+
+function bytesOf(step: Step): number {
+  if (step.kind === 'piece') return step.extent?.bytes ?? 0;
+  if (step.kind === 'xattr') return step.value?.length ?? 0;
+  if (step.kind === 'node') return step.attributes.parts.length + step.attributes.target.length;
+  return step.kind === 'bucket' ? CHANGE_DATA_BYTES_MAX / 16 : 0;
+}
+
+/** A part of a tree is another state than the whole. */
+function transferOf({ source, path, target }: Transfer, names: readonly string[]): Transfer {
+  if (names.length === 0) return { source, path, target };
+  const within = Buffer.from(names.join('/'), 'latin1');
+  const id = checksum(Buffer.from(target.id), within).toString('hex');
+  assert(isUuid(id), 'a digest is hexadecimal');
+  return { source, path: `${path.replace(/\/$/, '')}/${within.toString()}`.slice(0, 8192), target: { ...target, id } };
+}
+
+export async function openOutgoing(store: StoreParts, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
+  return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path));
+}
+
+export async function readAccounts(store: StoreParts, { tree, hasAccounts }: Manifest): Promise<Buffer | undefined> {
+  if (!hasAccounts) return undefined;
+  const pieces: Buffer[] = [];
+  for await (const [key, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.content), rowKey(ACCOUNTS, ROW.content + 1))) {
+    const { extent } = decodePiece(key, value);
+    if (extent !== undefined) pieces.push(...(await store.packs.readAll([extent])).values());
+  }
+  return Buffer.concat(pieces);
+}
+
+class StoreOutgoing implements Outgoing {
+  constructor(
+    private readonly store: StoreParts,
+    private readonly selection: Selection,
+    readonly transfer: Transfer,
+  ) {}
+
+  async *changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
+    const ahead: Promise<Change[][]>[] = [];
+    try {
+      for await (const window of this.#windows(from)) {
+        const fetched = this.#fetch(window);
+        // The failure is thrown when the window's turn comes.
+        fetched.catch(ignoreFailure);
+        if (ahead.push(fetched) > WINDOWS_AHEAD) yield* (await ahead.shift()) ?? [];
+      }
+      while (ahead.length > 0) yield* (await ahead.shift()) ?? [];
+    } catch (thrown) {
+      throw this.store.failureOf(thrown);
+    } finally {
+      await allSettled(ahead);
+    }
+  }
+
+  /** Yields what the receiver lacks. No piece with data is longer than one change. */
+  async *#windows(from: Position | undefined): AsyncGenerator<readonly Step[], void, undefined> {
+    const resumption = new Resumption(from);
+    let [window, bytes] = [[] as Step[], 0];
+    for await (const steps of new PointWalk(this.store, this.selection).steps())
+      for (const step of steps)
+        for (const part of step.kind === 'piece' ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
+          window.push(part);
+          bytes += bytesOf(part);
+          if (bytes < READ_BYTES && window.length < WINDOW_CHANGES) continue;
+          yield window;
+          [window, bytes] = [[], 0];
+        }
+    resumption.end();
+    if (window.length > 0) yield window;
+  }
+
+  /** Returns the changes of a window in batches. */
+  async #fetch(window: readonly Step[]): Promise<Change[][]> {
+    const found = await this.store.packs.readAll(window.flatMap((step) => (step.kind === 'piece' && step.extent) || []));
+    const batches: Change[][] = [];
+    let bytes = Infinity;
+    for (const step of window) {
+      if (bytes >= CHANGE_DATA_BYTES_MAX) [batches[batches.length], bytes] = [[], 0];
+      bytes += CHANGE_BYTES + bytesOf(step);
+      if (step.kind !== 'piece') batches.at(-1)?.push(step);
+      else {
+        const [range, data] = [{ offset: step.offset, bytes: step.bytes }, step.extent && found.get(step.extent)];
+        batches.at(-1)?.push(data === undefined ? { kind: 'lost', ...range } : { kind: 'data', ...range, data });
+      }
+    }
+    return batches;
+  }
+
+  async measure(signal: AbortSignal, from?: Position): Promise<{ count: number; bytes: number }> {
+    const total = { count: from?.count ?? 0, bytes: 0 };
+    try {
+      for await (const window of this.#windows(from)) {
+        this.store.objects.throwIfAborted(signal);
+        for (const step of window)
+          if (step.kind === 'piece') total.bytes += bytesOf(step);
+          else total.count++;
+      }
+    } catch (thrown) {
+      throw this.store.failureOf(thrown);
+    }
+    return total;
+  }
+}
+
+function divide(piece: Extract<Step, { kind: 'piece' }>, from: number): Step[] {
+  const [parts, end] = [[] as Step[], piece.offset + piece.bytes];
+  const bytes = piece.extent === undefined ? piece.bytes : CHANGE_DATA_BYTES_MAX;
+  for (let at = Math.max(from, piece.offset); at < end; at += bytes) parts.push({ kind: 'piece', ...slicePiece(piece, at, at + bytes) });
+  return parts;
+}

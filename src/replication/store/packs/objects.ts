@@ -1,0 +1,160 @@
+/**
+ * The objects of a backup store, with or without versions. A backup never overwrites a key, so the oldest version of a key is the true one,
+ * whatever versions and delete markers others have put on top of it.
+ */
+import { lengthOf } from '../../../base/data/bytes.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
+import { statusOf } from '../../../disk/s3/failures.js';
+import type { Protection, VersionCursor, VersionedClient } from '../../../disk/s3/versioned-client.js';
+
+export interface ObjectOptions {
+  readonly address: string;
+  /** Ends every call on the store with ECANCELED. What was uploaded stays for the next transfer. */
+  readonly signal?: AbortSignal | undefined;
+  /** Is awaited before each piece of an upload or download, and so limits the bandwidth. It must resolve or reject when `signal` aborts. */
+  readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
+}
+
+export interface StoredObject {
+  readonly key: string;
+  readonly bytes: number;
+  /** The oldest version, if the bucket has versions. */
+  readonly version?: string;
+  /** The later versions and the delete markers. */
+  readonly others?: readonly string[];
+}
+
+export class Objects {
+  readonly traffic = { sentBytes: 0, fetchedBytes: 0 };
+  #protection: Protection = { isVersioned: false, hasLock: false };
+  readonly #abort = (): void => this.client.close();
+
+  private constructor(
+    private readonly client: VersionedClient,
+    private readonly options: ObjectOptions,
+  ) {
+    options.signal?.addEventListener('abort', this.#abort);
+  }
+
+  /** Takes over the client, and closes it after a failure. */
+  static async open(client: VersionedClient, options: ObjectOptions): Promise<Objects> {
+    const objects = new Objects(client, options);
+    try {
+      objects.#protection = await objects.#call(() => client.versions.protection());
+      return objects;
+    } catch (thrown) {
+      objects.close();
+      throw thrown;
+    }
+  }
+
+  get protection(): Protection {
+    return this.#protection;
+  }
+
+  failure(code: OperatingError['code'], message: string, hint?: string): OperatingError {
+    return new OperatingError(code, message, { disk: this.options.address, hint });
+  }
+
+  /** @param what completes a sentence about the object */
+  damage(key: string, what: string): OperatingError {
+    const hint = 'Put the object back if you have a copy. "ostraka backup check" shows which points in time need it.';
+    return this.failure('EBADMSG', `the backup's object ${key} ${what}`, hint);
+  }
+
+  /** @throws OperatingError ECANCELED */
+  throwIfAborted(signal = this.options.signal): void {
+    if (signal?.aborted === true) throw this.failure('ECANCELED', 'the work on the backup was cancelled');
+  }
+
+  async #call<T>(request: () => Promise<T>): Promise<T> {
+    this.throwIfAborted();
+    try {
+      return await request();
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      this.throwIfAborted();
+      throw statusOf(error) === 413 ? this.failure(error.code, error.message, 'Allow requests of 32 MiB there.') : error;
+    }
+  }
+
+  /** @throws OperatingError EEXIST */
+  async create(key: string, content: readonly Uint8Array[]): Promise<void> {
+    await this.#call(() => this.client.create(key, content, { pace: this.options.throttle, needsChecksum: true }));
+    this.traffic.sentBytes += lengthOf(content);
+  }
+
+  /** Returns undefined if the object is gone. */
+  read({ key, version }: Pick<StoredObject, 'key' | 'version'>, offset: number, bytes: number): Promise<Buffer | undefined> {
+    return this.#call(async () => {
+      await this.options.throttle?.(bytes);
+      const content = await this.client.read(key, { offset, bytes }, undefined, version).catch((thrown: unknown) => {
+        if (!isErrno(thrown, 'ENOENT')) throw thrown;
+        return undefined;
+      });
+      this.traffic.fetchedBytes += content?.length ?? 0;
+      return content;
+    });
+  }
+
+  /** Yields the objects in the order of their keys, a page at a time. */
+  async *pages(prefix: string): AsyncGenerator<readonly StoredObject[], void, undefined> {
+    if (this.#protection.isVersioned) return yield* this.#versionPages(prefix);
+    let token: string | undefined;
+    do {
+      const { objects, next } = await this.#call(() => this.client.list({ prefix, token }));
+      yield objects;
+      token = next;
+    } while (token !== undefined);
+  }
+
+  async *#versionPages(prefix: string): AsyncGenerator<readonly StoredObject[], void, undefined> {
+    let from: VersionCursor | undefined;
+    // The versions of one key may span pages.
+    let open: { key: string; bytes: number; version?: string; others: string[] } | undefined;
+    do {
+      const { versions, next } = await this.#call(() => this.client.versions.list(prefix, from));
+      const page: StoredObject[] = [];
+      for (const { key, bytes, version, isMarker } of versions) {
+        if (open?.key !== key) {
+          if (open?.version !== undefined) page.push(open);
+          open = { key, bytes, others: [] };
+        }
+        if (isMarker) open.others.push(version);
+        else open = { key, bytes, version, others: open.version === undefined ? open.others : [...open.others, open.version] };
+      }
+      if (next === undefined && open?.version !== undefined) page.push(open);
+      yield page;
+      from = next;
+    } while (from !== undefined);
+  }
+
+  async list(prefix: string): Promise<StoredObject[]> {
+    const all: StoredObject[] = [];
+    for await (const page of this.pages(prefix)) all.push(...page);
+    return all;
+  }
+
+  /** Deletes an object with all its versions. Returns false if Object Lock retains it. */
+  async delete({ key, version, others = [] }: StoredObject): Promise<boolean> {
+    try {
+      if (version === undefined) await this.#call(() => this.client.delete([key]));
+      // The true version goes last, so that no other takes its place.
+      else for (const each of [...others, version]) await this.#call(() => this.client.versions.delete(key, each));
+      return true;
+    } catch (thrown) {
+      if (this.#protection.hasLock && isErrno(thrown, 'EACCES')) return false;
+      throw thrown;
+    }
+  }
+
+  async retain({ key, version }: StoredObject, untilSeconds: number): Promise<void> {
+    const mode = this.#protection.retention?.mode;
+    if (mode !== undefined && version !== undefined) await this.#call(() => this.client.versions.retain(key, version, mode, untilSeconds));
+  }
+
+  close(): void {
+    this.options.signal?.removeEventListener('abort', this.#abort);
+    this.client.close();
+  }
+}

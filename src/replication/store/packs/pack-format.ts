@@ -1,0 +1,121 @@
+/**
+ * The names and the indexes of packs. A pack is a sequence of bytes, to which extents refer by offset. A later generation of a pack keeps
+ * only some ranges of it, under the same offsets, so no tree changes when a pack is rewritten.
+ */
+import { Buffer } from 'node:buffer';
+import type { Random } from '../../../base/async/clock.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
+import type { Objects, StoredObject } from './objects.js';
+import { SALT_BYTES, tableBytes } from './sealer.js';
+
+/** Twenty hexadecimal digits: eight for the run that wrote the pack, and twelve random ones. */
+export type PackId = string;
+const ID_BYTES = 10;
+const FRAME_BYTES_MAX = 65_536;
+
+export interface Extent {
+  readonly pack: PackId;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+/** The start and the end of each range in turn, ascending. Ranges do not touch. */
+export type Ranges = readonly number[];
+
+export interface PackIndex {
+  readonly salt: Buffer;
+  readonly frameBytes: number;
+  readonly ranges: Ranges;
+  readonly table: Buffer;
+}
+
+export interface PackObject extends StoredObject {
+  readonly generation: number;
+}
+
+export interface ListedPack {
+  readonly id: PackId;
+  /** The oldest comes first. There is at least one. */
+  readonly generations: readonly PackObject[];
+}
+
+const hex8 = (value: number): string => value.toString(16).padStart(8, '0');
+export const newPackId = (run: number, random: Random): PackId => hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
+export const runOf = (id: PackId): number => parseInt(id.slice(0, 8), 16);
+export const runPrefix = (run: number): string => `packs/${hex8(run)}/`;
+export const packPrefix = (id: PackId): string => runPrefix(runOf(id)) + id.slice(8);
+export const packKey = (id: PackId, generation: number): string => `${packPrefix(id)}-${hex8(generation)}`;
+
+/** Yields the packs in the order of their ids, a page at a time. It ignores other objects. */
+export async function* listPacks(objects: Objects, prefix = 'packs/'): AsyncGenerator<readonly ListedPack[], void, undefined> {
+  let page: { id: PackId; generations: PackObject[] }[] = [];
+  for await (const listed of objects.pages(prefix)) {
+    // The generations of the last pack may continue on this page.
+    if (page.length > 1) yield page.slice(0, -1);
+    page = page.slice(-1);
+    for (const object of listed) {
+      const [, run, rest = '', generation = ''] = /^packs\/([\da-f]{8})\/([\da-f]{12})-([\da-f]{8})$/.exec(object.key) ?? [];
+      if (run === undefined) continue;
+      if (page.at(-1)?.id !== run + rest) page.push({ id: run + rest, generations: [] });
+      page.at(-1)?.generations.push({ ...object, generation: parseInt(generation, 16) });
+    }
+  }
+  yield page;
+}
+
+export function putExtent(to: ByteWriter, { pack, offset, bytes }: Extent): ByteWriter {
+  return to.bytes(Buffer.from(pack, 'hex')).varint(offset).varint(bytes);
+}
+
+/** @throws DecodeError */
+export function getExtent(reader: ByteReader): Extent {
+  return { pack: reader.bytes(ID_BYTES).toString('hex'), offset: reader.varint(), bytes: reader.varint() };
+}
+
+export function* eachRange(ranges: Ranges): Generator<readonly [start: number, end: number], void, undefined> {
+  for (let at = 0; at < ranges.length; at += 2) yield [ranges[at] ?? 0, ranges[at + 1] ?? 0];
+}
+
+export const rangeBytes = (ranges: Ranges): number => ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
+
+/** Returns how many of the ascending values are at most `value`. For ranges, an odd number means that one of them contains it. */
+export function rank<T extends number | string>(sorted: readonly T[], value: T): number {
+  let [low, high] = [0, sorted.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] as T) <= value) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+export function covers(ranges: Ranges, start: number, end: number): boolean {
+  const at = rank(ranges, start);
+  return at % 2 === 1 && end <= (ranges[at] ?? 0);
+}
+
+export function addRange(ranges: number[], start: number, end: number): void {
+  const [from, to] = [rank(ranges, start - 1), rank(ranges, end)];
+  ranges.splice(from, to - from, ...(from % 2 === 0 ? [start] : []), ...(to % 2 === 0 ? [end] : []));
+}
+
+export function encodeIndex({ salt, frameBytes, ranges, table }: PackIndex): Buffer {
+  const to = new ByteWriter()
+    .bytes(salt)
+    .varint(frameBytes)
+    .varint(ranges.length / 2);
+  ranges.forEach((bound, at) => to.varint(bound - (ranges[at - 1] ?? 0)));
+  return to.bytes(table).view();
+}
+
+/** @throws DecodeError */
+export function decodeIndex(content: Buffer): PackIndex {
+  const reader = new ByteReader(content);
+  const [salt, frameBytes, count] = [reader.bytes(SALT_BYTES), reader.varint(), reader.varint()];
+  if (frameBytes === 0 || frameBytes > FRAME_BYTES_MAX) throw new DecodeError('invalid size of a frame');
+  const ranges: number[] = [];
+  while (ranges.length < 2 * count) ranges.push((ranges.at(-1) ?? 0) + reader.varint());
+  const table = reader.bytes(tableBytes(rangeBytes(ranges), frameBytes));
+  reader.end();
+  return { salt, frameBytes, ranges, table };
+}

@@ -1,0 +1,147 @@
+/** Fills packs and uploads them. Appending is synchronous, and the caller awaits `room` between appends. */
+import { Buffer } from 'node:buffer';
+import type { Random } from '../../../base/async/clock.js';
+import { lengthOf } from '../../../base/data/bytes.js';
+import { asOperatingError, type OperatingError } from '../../../base/errors.js';
+import { ENCODE_BYTES, ENCODES_MAX, PACK_BYTES, PACK_CONTENT_BYTES, UPLOADS_MAX } from '../../limits.js';
+import type { Objects } from './objects.js';
+import { encodeIndex, type Extent, newPackId, type PackId, packKey, type Ranges } from './pack-format.js';
+import { encodeFrames, type Sealer } from './sealer.js';
+
+/** Work that runs beside its caller. The first failure is thrown by every later `below`. */
+export class Pending {
+  readonly #running = new Set<Promise<void>>();
+  #failure: OperatingError | undefined;
+
+  add(work: Promise<unknown>): void {
+    const tracked: Promise<void> = work
+      .catch((thrown: unknown) => void (this.#failure ??= asOperatingError(thrown)))
+      .then(() => void this.#running.delete(tracked));
+    this.#running.add(tracked);
+  }
+
+  /** Resolves when fewer than `count` are running. */
+  async below(count: number): Promise<void> {
+    while (this.#running.size >= count && this.#failure === undefined) await Promise.race(this.#running);
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** Resolves with the first failure, if there is one, when all that is running now has ended. */
+  async ended(): Promise<OperatingError | undefined> {
+    await Promise.all(this.#running);
+    return this.#failure;
+  }
+}
+
+/** Builds one generation of one pack in memory. */
+export class PackBuilder {
+  contentBytes = 0;
+  /** What has been encoded so far. */
+  storedBytes = 0;
+  readonly #salt: Buffer;
+  readonly #key: Buffer;
+  readonly #parts: { table: Buffer; stored: Buffer }[] = [];
+  readonly #encoding = new Pending();
+  readonly #spare: Buffer[] = [];
+  #buffer: Buffer | undefined;
+
+  constructor(
+    private readonly sealer: Sealer,
+    private readonly frameBytes: number,
+  ) {
+    this.#salt = sealer.newSalt();
+    this.#key = sealer.keyOf(this.#salt);
+  }
+
+  append(data: Buffer): void {
+    for (let at = 0; at < data.length;) {
+      this.#buffer ??= this.#spare.pop() ?? Buffer.allocUnsafeSlow(ENCODE_BYTES);
+      const copied = data.copy(this.#buffer, this.contentBytes % ENCODE_BYTES, at);
+      at += copied;
+      this.contentBytes += copied;
+      if (this.contentBytes % ENCODE_BYTES === 0) this.#encode();
+    }
+  }
+
+  #encode(): void {
+    const [buffer, part] = [this.#buffer, Math.ceil(this.contentBytes / ENCODE_BYTES) - 1];
+    if (buffer === undefined) return;
+    this.#buffer = undefined;
+    const content = buffer.subarray(0, this.contentBytes - part * ENCODE_BYTES);
+    this.#encoding.add(
+      encodeFrames(this.#key, this.frameBytes, (part * ENCODE_BYTES) / this.frameBytes, content).then((encoded) => {
+        this.#parts[part] = encoded;
+        this.storedBytes += encoded.stored.length;
+        this.#spare.push(buffer);
+      }),
+    );
+  }
+
+  room(): Promise<void> {
+    return this.#encoding.below(ENCODES_MAX);
+  }
+
+  /** Returns the object's size. @param ranges the offsets that the appended bytes have */
+  async upload(objects: Objects, key: string, ranges: Ranges): Promise<number> {
+    this.#encode();
+    await this.#encoding.below(1);
+    this.#spare.length = 0;
+    const table = Buffer.concat(this.#parts.map((part) => part.table));
+    const index = await this.sealer.sealBlock(key, encodeIndex({ salt: this.#salt, frameBytes: this.frameBytes, ranges, table }));
+    const content = [index, ...this.#parts.splice(0).map((part) => part.stored)];
+    await objects.create(key, content);
+    return lengthOf(content);
+  }
+}
+
+export class PackWriter {
+  /** The size of the packs that have arrived. */
+  uploadedBytes = 0;
+  #open: { readonly id: PackId; readonly builder: PackBuilder } | undefined;
+  readonly #uploads = new Pending();
+
+  constructor(
+    private readonly store: { readonly objects: Objects; readonly sealer: Sealer; readonly random: Random },
+    private readonly run: number,
+    private readonly frameBytes: number,
+  ) {}
+
+  /** `data` must not be empty. It is copied. */
+  append(data: Buffer): Extent {
+    this.#open ??= { id: newPackId(this.run, this.store.random), builder: new PackBuilder(this.store.sealer, this.frameBytes) };
+    const { id, builder } = this.#open;
+    builder.append(data);
+    return { pack: id, offset: builder.contentBytes - data.length, bytes: data.length };
+  }
+
+  /** Waits until more may be appended. Returns true if it has closed a full pack. @throws OperatingError the failure of an upload */
+  async room(): Promise<boolean> {
+    await this.#open?.builder.room();
+    const { storedBytes = 0, contentBytes = 0 } = this.#open?.builder ?? {};
+    const isFull = storedBytes >= PACK_BYTES || contentBytes >= PACK_CONTENT_BYTES;
+    if (isFull) this.#close();
+    await this.#uploads.below(isFull ? Infinity : UPLOADS_MAX + 1);
+    return isFull;
+  }
+
+  #close(): void {
+    if (this.#open === undefined) return;
+    const { id, builder } = this.#open;
+    this.#open = undefined;
+    const upload = builder.upload(this.store.objects, packKey(id, 0), [0, builder.contentBytes]);
+    this.#uploads.add(upload.then((bytes) => (this.uploadedBytes += bytes)));
+  }
+
+  /** Closes the open pack at once. Resolves when all that was appended before the call is durable. */
+  async flush(): Promise<void> {
+    this.#close();
+    const failure = await this.#uploads.ended();
+    if (failure !== undefined) throw failure;
+  }
+
+  /** Drops the open pack, and waits for the uploads. */
+  async abandon(): Promise<void> {
+    this.#open = undefined;
+    await this.#uploads.ended();
+  }
+}
