@@ -170,7 +170,8 @@ export class TreeDiff extends TreeListing {
 
   async #removed({ place, ino, type }: Link, all = false): Promise<void> {
     const isGone = all || ino === 0 || (await this.after.member(ino)) === undefined;
-    await (isGone && type !== S_IFDIR ? this.#locateDirectory(directoryOf(place)) : this.#locateAt(ino, place));
+    await this.#locateDirectory(directoryOf(place));
+    if (!isGone || type === S_IFDIR) await this.#locateAt(ino, place);
     await this.sink.add({ kind: 'unlink', id: ino, place, isGone });
     if (type === S_IFDIR && isGone) await this.before.eachLink(ino, (link) => this.#removed(link, all));
     else if (type !== S_IFDIR && !isGone && (await this.before.row(ino)).links > 1) this.#shared.add(ino);

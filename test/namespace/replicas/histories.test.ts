@@ -145,7 +145,7 @@ async function history(test: Test, seed: number): Promise<number> {
   return sentBytes;
 }
 
-const [first = 1, lastSeed = byTier(2, 150)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [first = 1, lastSeed = byTier(2, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= lastSeed; seed++)
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'data was sent');

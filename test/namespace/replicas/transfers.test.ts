@@ -89,6 +89,16 @@ t.test('an incremental transfer costs what changed', async (t) => {
   await isEqual();
 });
 
+t.test('a file that loses names in two directories keeps its third', async (t) => {
+  const { target, namespace, big, next, isEqual } = await replicated(t);
+  const others = [await namespace.mkdir(ROOT, 'x', 0o755, root), await namespace.mkdir(ROOT, 'y', 0o755, root)];
+  for (const { ino } of others) await namespace.link(big, ino, 'name', root);
+  await receiveStream(target, await next('two', 'one'), INTO);
+  for (const { ino } of others) await namespace.unlink(ino, 'name', root);
+  await receiveStream(target, await next('three', 'two'), INTO);
+  await t.resolves(isEqual());
+});
+
 t.test('an open file keeps its content, and the copy refuses changes until it is promoted', async (t) => {
   const { source, target, big, next } = await replicated(t);
   const { namespace } = target;
