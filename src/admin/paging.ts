@@ -3,7 +3,7 @@ import type { TaskPage } from './api/paged-task.js';
 import type { Client, AnswerOf, ControlRequest } from './operations.js';
 
 type ListVerb = `${'bucket' | 'user' | 'group' | 'role' | 'policy' | 'key'}-list`;
-type TaskVerb = `snapshot-${'list' | 'diff' | 'restore' | 'delete'}`;
+type TaskVerb = `snapshot-${'list' | 'diff' | 'restore' | 'rollback' | 'rollback-summary' | 'delete'}`;
 
 export async function allPages<V extends ListVerb>(client: Pick<Client, 'request'>, verb: V): Promise<AnswerOf<V>['items'][number][]> {
   const found: AnswerOf<ListVerb>['items'][number][] = [];

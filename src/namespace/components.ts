@@ -35,6 +35,7 @@ import { OldState } from './snapshots/old-state.js';
 import { PoolPaths } from './paths/pool-paths.js';
 import { PoolReplicas } from './replicas/pool-replicas.js';
 import { PoolSnapshots } from './snapshots/pool-snapshots.js';
+import { PoolRollbacks } from './rollback/pool-rollbacks.js';
 import { LinkedLocks } from './transactions/linked-locks.js';
 import { lockGuard } from './transactions/lock-guard.js';
 import { WriteBack } from './write/write-back.js';
@@ -75,6 +76,7 @@ export interface Components {
   readonly replicas: PoolReplicas;
   readonly paths: PoolPaths;
   readonly classes: PoolClasses;
+  readonly rollbacks: PoolRollbacks;
 }
 
 /** The state of the namespace that its components ask for. */
@@ -131,14 +133,16 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
   const quotas = new QuotaKeeper({ metadataStore, clock, background, stopped, assignParts: () => objects.uploads.assignQuotas() });
-  const snapshots = new PoolSnapshots({ ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped });
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
+  const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
+  const snapshots = new PoolSnapshots(restoring);
   return {
     objects,
     snapshots,
     replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
+    rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
     lockedFiles,
     linkedLocks,
     locker,

@@ -172,6 +172,8 @@ export const DIFF_MOVES_MAX = 262_144;
 export const DIFF_SEARCHED_FILES_MAX = 262_144;
 /** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */
 export const RESTORED_LINKS_MAX = 1_048_576;
+/** The changed names that a rollback holds in memory, at about 100 bytes each. Beyond this, it compares entire directories. */
+export const ROLLBACK_NAMES_MAX = 262_144;
 
 /** The new files in versioned buckets that are remembered as possibly temporary. A file that was forgotten leaves one more version. */
 export const NEW_FILES_MAX = 16_384;

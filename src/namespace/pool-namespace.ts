@@ -34,6 +34,7 @@ import type {
 import type { PathStore } from './api/path-store.js';
 import type { ReplicaStore } from './api/replicas.js';
 import type { SnapshotStore } from './api/snapshots.js';
+import type { Rollbacks } from './api/rollback.js';
 import type { PoolClasses } from './classes/pool-classes.js';
 import { createComponents, type Components } from './components.js';
 import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
@@ -81,6 +82,7 @@ export class PoolNamespace implements Namespace {
   readonly replicas: ReplicaStore;
   readonly locker: Locker;
   readonly classes: PoolClasses;
+  readonly rollbacks: Rollbacks;
   readonly #options: NamespaceOptions;
   readonly #components: Components;
   #closing = false;
@@ -97,6 +99,7 @@ export class PoolNamespace implements Namespace {
       replicas: this.replicas,
       locker: this.locker,
       classes: this.classes,
+      rollbacks: this.rollbacks,
       pins: this.pins,
       kept: this.kept,
       lostExtents: this.lostExtents,

@@ -18,6 +18,7 @@ import {
   restoreFailureSchema,
   deletionStateSchema,
 } from './reports.js';
+import { rollbackFields, rollbackItemSchema, rollbackStateSchema, rollbackSummarySchema, rollbackTask, summaryTask } from './rollback.js';
 import { listTask, diffTask, snapshotNamed, restoreTask, deleteTask } from './tasks.js';
 
 function taskPageSchema<Item, State>(
@@ -91,6 +92,28 @@ export const snapshotOperations = [
     run: (host, request, { connection }) => host.tasks.begin(connection, 'restore', restoreTask(host, request)),
   }),
   operation({
+    name: 'snapshot-rollback-summary',
+    summary: 'Check that a rollback is possible, and count what it would undo',
+    access: 'console',
+    changes: false,
+    request: rollbackFields,
+    answer: taskPageSchema(v.unknown(), rollbackSummarySchema),
+    steps,
+    run: (host, request, { connection }) => host.tasks.begin(connection, 'diff', summaryTask(host, request)),
+  }),
+  operation({
+    name: 'snapshot-rollback',
+    summary: 'Take a snapshot of the present, return a tree to an earlier one, and list what stays different',
+    access: 'token',
+    changes: true,
+    request: rollbackFields,
+    answer: taskPageSchema(rollbackItemSchema, rollbackStateSchema),
+    steps,
+    audit: { fields: ['name', 'path'], answer: ['state'] },
+    // Like a restore, it must not overlap with a mount that cannot notify the kernel.
+    run: (host, request, { connection }) => host.tasks.begin(connection, 'restore', rollbackTask(host, request)),
+  }),
+  operation({
     name: 'snapshot-delete',
     summary: 'Delete a snapshot, and free the space that only it holds',
     access: 'console',
@@ -103,7 +126,7 @@ export const snapshotOperations = [
   }),
   operation({
     name: 'snapshot-more',
-    summary: 'Fetch the next page of a list, a diff, a restore or a deletion',
+    summary: 'Fetch the next page of a list, a diff, a restore, a rollback or a deletion',
     access: 'console',
     changes: false,
     request: {},

@@ -27,8 +27,8 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
   [S_IFLNK]: 'symlink',
 };
 
-const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
-const storedPath = (names: readonly string[], escaped: boolean): string[] =>
+export const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
+export const storedPath = (names: readonly string[], escaped: boolean): string[] =>
   names.map((name) => (escaped ? unescapeName(name) : Buffer.from(name).toString('latin1')));
 
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {

@@ -63,7 +63,7 @@ async function* xattrsOf({ state, row }: Seen, ignored: readonly string[]): Asyn
     for (const { key, value } of rows) if (!ignored.includes(parseXattrKey(key).name)) yield [parseXattrKey(key).name, value];
 }
 
-async function haveOtherXattrs(a: Seen, b: Seen, ignored: readonly string[] = []): Promise<boolean> {
+export async function haveOtherXattrs(a: Seen, b: Seen, ignored: readonly string[] = []): Promise<boolean> {
   if (((a.row.flags | b.row.flags) & INODE_HAS_XATTRS) === 0) return false;
   const others = xattrsOf(b, ignored);
   for await (const [name, value] of xattrsOf(a, ignored)) {

@@ -134,7 +134,7 @@ export class InodeCopier {
   }
 
   /**
-   * Replaces some extended attributes of a directory, except those that grant access.
+   * Replaces some extended attributes of an existing inode, except those that grant access.
    * @param from the name at which this step begins
    * @returns the name at which the next one begins, or undefined after the last
    */
@@ -145,7 +145,8 @@ export class InodeCopier {
     from: string,
     ctime: Time,
   ): Promise<string | undefined> {
-    const row = await directory(change, ino);
+    const row = await change.inode(ino);
+    if (row === undefined || row.links === 0) refuse('ENOENT', `inode ${ino} does not exist any more`);
     const page = async (of: Pick<SavedState, 'scan'>, owner: InodeRow): Promise<Map<string, Buffer>> => {
       const range = { ...xattrRange(owner.ino, REPLACED_XATTRS + 1), start: xattrKey(owner.ino, from) };
       const rows = (owner.flags & INODE_HAS_XATTRS) === 0 ? [] : await of.scan(range);

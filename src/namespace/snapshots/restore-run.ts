@@ -37,7 +37,7 @@ export interface RestoreParts extends CopierParts, SnapshotFilesOptions {
 export type Path = readonly string[];
 
 /** These concern one path, so the restore continues with the next. */
-const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
+export const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
   'EPERM',
   'EISDIR',
   'ENOTDIR',

@@ -96,8 +96,14 @@ export class RestoredVersions {
       const why = run.inPlace ? `the path is not in the bucket "${saved.name}" with versioning now` : 'a copy at another path has none';
       return run.omit(path, 'version', `the older versions and delete markers are left out, because ${why}`);
     }
+    await this.restoreRange(live, range, path.slice(0, depth));
+  }
+
+  /** Restores a range of the snapshot's version rows into the bucket whose directory is at `path`. */
+  async restoreRange(live: Bucket, range: Range, path: Path): Promise<void> {
+    const { run } = this;
     const one = (row: VersionRow): Promise<void> => {
-      const shown = [...path.slice(0, depth), ...row.key.split('/')];
+      const shown = [...path, ...row.key.split('/')];
       return run.trying(shown, () => this.#restoreOne(live, row, shown));
     };
     // The null version is the first row of its key, whatever its age. It waits for the newer ones.

@@ -1,5 +1,4 @@
 /** `ostraka snapshot`: takes, compares, restores, holds, schedules and deletes the snapshots of a pool. */
-import { isAbsolute } from 'node:path';
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
@@ -9,10 +8,7 @@ import { asOperatingError, OperatingError, refuse } from '../../../base/errors.j
 import { plural } from '../../../base/plural.js';
 import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { exists } from '../../../config/folders.js';
 import { Progress } from '../../../durability/jobs/progress.js';
-import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
-import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
 import type { RestoreProgress } from '../../../namespace/api/snapshots.js';
 import { NO_SCHEDULE, PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
@@ -20,12 +16,12 @@ import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { parseUntil, invalid } from '../../shared/parameters.js';
-import { lastMountpoint, inPool } from '../../shared/path-on-pool.js';
+import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { scheduleText } from '../reports.js';
 import { formatTime, present } from '../../shared/values.js';
+import { rollback } from './rollback.js';
+import { FAILURES_KEPT_MAX, sourceNames, targetNames } from './snapshot-paths.js';
 
-/** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
-const FAILURES_KEPT_MAX = 1000;
 const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
 
 const keeps = (unit: string) => ({ about: `keep a snapshot for each of this many ${unit}`, parse: parseKept });
@@ -118,6 +114,7 @@ the exit code is then 1. If the command is interrupted, run it again.`,
       process.exitCode = exitCodes.failed.code;
     }),
   ),
+  rollback,
   remoteCommand('delete', 'delete a snapshot, and free the space that only it holds', {
     takes: SNAPSHOT,
     help: `
@@ -260,28 +257,6 @@ async function diff(output: Output, client: Client, from: string, to: string | u
     const { code, message, hint } = asOperatingError(thrown);
     throw count === 0 ? thrown : new OperatingError(code, `the diff is incomplete: ${message}`, { hint });
   }
-}
-
-/** Returns the path to restore, which may also be given in the snapshot's directory. @throws OperatingError EINVAL */
-export async function sourceNames(text: string, mountpoint: string | undefined, snapshot: string): Promise<string[]> {
-  const { names } = await inPool(text, mountpoint);
-  const [control, snapshots, name, ...inside] = names;
-  if (control !== CONTROL_NAME) return names;
-  if (snapshots === SNAPSHOTS_NAME && name === snapshot) return inside;
-  throw new OperatingError('EINVAL', `${text} is not in snapshot "${snapshot}"`, { path: text });
-}
-
-/** Returns the path that `--to` names. @throws OperatingError EINVAL */
-export async function targetNames(text: string, mountpoint: string | undefined, isLocal = true): Promise<string[]> {
-  const { names, mounted } = await inPool(text, mountpoint);
-  const [first] = names;
-  if (first === CONTROL_NAME) throw new OperatingError('EINVAL', `nothing can be restored into ${CONTROL_NAME}`, { path: text });
-  // The user who writes "--to /tmp/old" expects the machine's /tmp, and would not find the files in the pool's.
-  if (isLocal && !mounted && isAbsolute(text) && first !== undefined && (await exists(`/${first}`)))
-    throw new OperatingError('EINVAL', `${text} is outside the pool`, {
-      hint: `To copy files out of the pool, use cp on ${CONTROL_NAME}/${SNAPSHOTS_NAME}. For that path inside the pool, omit the first slash.`,
-    });
-  return names;
 }
 
 function totalsText({ files, bytes, unchanged, versions, omitted }: RestoreProgress): string[] {

@@ -1,7 +1,7 @@
 /** Tests the spellings of the paths of `ostraka snapshot restore`. A plain directory stands for the mount point. */
 import { mkdir, realpath, symlink } from 'node:fs/promises';
 import t from 'tap';
-import { sourceNames, targetNames } from '../../../../src/cli/commands/pools/snapshot.js';
+import { sourceNames, targetNames } from '../../../../src/cli/commands/pools/snapshot-paths.js';
 
 const top = await realpath(t.testdir());
 const mount = `${top}/mnt`;

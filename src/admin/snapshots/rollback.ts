@@ -1,0 +1,81 @@
+/** The operations that summarise a rollback and run it. */
+import * as v from 'valibot';
+import { about, count, decimal, text, texts, type Infer } from '../../base/data/schemas.js';
+import { timeName } from '../../pool/jobs/snapshot-schedule.js';
+import type { Host } from '../api/host.js';
+import type { Parsed } from '../api/operation.js';
+import { PagedTask } from '../api/paged-task.js';
+import { restoreFields } from './reports.js';
+import { shownPath, snapshotNamed, storedPath } from './tasks.js';
+
+export const rollbackFields = {
+  name: text,
+  path: about('The names from the root of the pool to a directory. The default is the entire pool.', v.optional(texts, [])),
+  escaped: restoreFields.escaped,
+};
+
+export const rollbackSummarySchema = about(
+  'The lines of the diff from the snapshot to the present that concern the directory, which the rollback undoes.',
+  v.object({ added: count, changed: count, removed: count, renamed: count }),
+);
+export type RollbackSummary = Infer<typeof rollbackSummarySchema>;
+
+export const rollbackStateSchema = v.object({
+  present: about('The name of the snapshot that holds the state before the rollback.', v.nullable(text)),
+  restored: about('The files, directories, versions and buckets that were put back, or that got their attributes back.', count),
+  removed: count,
+  moved: count,
+  failed: about('The paths that still differ from the snapshot.', count),
+  omitted: count,
+  fraction: about('An estimate of the work that is done, from 0 to 1.', decimal),
+});
+export type RollbackState = Infer<typeof rollbackStateSchema>;
+
+export const rollbackItemSchema = v.object({
+  path: text,
+  reason: text,
+  kind: about('What was left as it is on purpose. A path that failed has none.', v.optional(text)),
+});
+export type RollbackItem = Infer<typeof rollbackItemSchema>;
+
+export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
+  const { rollbacks, snapshots } = host.pool.namespace;
+  const [snapshot, top] = [snapshotNamed(host, request.name), storedPath(request.path, request.escaped === true)];
+  const isInside = (path: readonly string[] | undefined): boolean => path !== undefined && top.every((name, depth) => path[depth] === name);
+  const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
+  return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
+    await rollbacks.check(snapshot, top);
+    for await (const { change, path, from } of snapshots.diff(snapshot, undefined)) {
+      // What came in from outside is removed, and what has left is copied back.
+      const isAcross = change === 'renamed' && isInside(path) !== isInside(from);
+      if (isAcross) counts[isInside(path) ? 'added' : 'removed']++;
+      else if (isInside(path)) counts[change]++;
+      await task.pace();
+    }
+  });
+}
+
+export function rollbackTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<RollbackItem, RollbackState> {
+  const { rollbacks, snapshots } = host.pool.namespace;
+  const [snapshot, top] = [snapshotNamed(host, request.name), storedPath(request.path, request.escaped === true)];
+  const named = (time: string): string => `before-rollback-${time}`;
+  const presentName = named(timeName(host.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
+  const none = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
+  return new PagedTask<RollbackItem, RollbackState>(host.clock, none, async (task) => {
+    try {
+      const totals = await rollbacks.run(snapshot, top, {
+        presentName,
+        onPresent: ({ name }) => (task.state = { ...task.state, present: name }),
+        onProgress: (progress) => {
+          task.state = { ...task.state, ...progress };
+          return task.pace();
+        },
+        onOmission: (omission) => task.add({ ...omission, path: shownPath(omission.path) }),
+        onFailure: (path, reason) => task.add({ path: shownPath(path), reason }),
+      });
+      task.state = { ...task.state, ...totals };
+    } finally {
+      host.log('info', 'a rollback has ended', { snapshot: snapshot.name, path: shownPath(top), ...task.state });
+    }
+  });
+}

@@ -1,0 +1,112 @@
+/** `ostraka snapshot rollback`: shows what it will undo, asks, and returns a tree to a snapshot. */
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { Client } from '../../../admin/operations.js';
+import { taskPages } from '../../../admin/paging.js';
+import type { RollbackItem, RollbackState } from '../../../admin/snapshots/rollback.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { remoteCommand } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
+import type { Output } from '../../shared/output.js';
+import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { shellWord } from '../../shared/shell-word.js';
+import { FAILURES_KEPT_MAX, sourceNames } from './snapshot-paths.js';
+
+interface Target {
+  readonly name: string;
+  readonly path: string[];
+}
+
+export const rollback = remoteCommand('rollback', 'return the pool or a directory to a snapshot, and remove what is newer', {
+  takes: {
+    '<POOL>': 'the pool',
+    '<SNAPSHOT>': 'the snapshot',
+    '--path <DIR>': 'roll back only this directory; the default is the entire pool',
+    '-y, --yes': 'do not ask',
+  },
+  help: `
+The command counts what has changed, and asks. It then takes a snapshot of the
+present, named before-rollback-TIME, so that a rollback to that one undoes it.
+
+Newer files, versions and buckets are REMOVED, renamed ones are moved back, and
+the others get the contents and the permissions that they had. No data is
+copied. Stop the programs that write to the directory first.
+
+A locked file stays. It is listed, like every path that still differs, and the
+exit code is then 1. If the command is interrupted, run it again.`,
+  examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
+}).action(({ context, output, pool, remote, open }, { snapshot: name, path: given, yes }) =>
+  open(async (client) => {
+    const mountpoint = (remote ? null : (await requestStatus(client)).mountpoint) ?? (await lastMountpoint(context));
+    const target = { name, path: given === undefined ? [] : await sourceNames(given, mountpoint, name) };
+    const path = `/${target.path.join('/')}`;
+    const what = target.path.length === 0 ? `pool "${pool}"` : `${path} in pool "${pool}"`;
+    if (!yes) await confirm(output, client, target, what);
+    const { state, failures, omissions } = await rollBack(output, client, target);
+    const { present, restored, removed, moved, failed, omitted } = state;
+    output.line(`Rolled ${what} back to snapshot "${name}": ${totalsText(state).join(', ')}.`);
+    const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
+    output.line(`To undo this, run: ostraka snapshot rollback ${pool} ${present ?? ''}${only}`);
+    output.result({ pool, snapshot: name, path, present, restored, removed, moved, failed, omitted, failures, omissions });
+    if (failed === 0) return;
+    output.warning(`${plural(failed, 'path')} could not be rolled back.`);
+    process.exitCode = exitCodes.failed.code;
+  }),
+);
+
+/** The summary goes to standard error with the question. @throws OperatingError EINVAL without a terminal; ECANCELED */
+async function confirm(output: Output, client: Client, target: Target, what: string): Promise<void> {
+  let counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
+  for await (const { state, done } of taskPages(client, { verb: 'snapshot-rollback-summary', ...target })) {
+    counts = state;
+    if (!done)
+      output.progress('comparing', { details: [plural(state.added + state.changed + state.removed + state.renamed, 'difference')] });
+  }
+  output.note(`This returns ${what} to snapshot "${target.name}". It will:`);
+  output.note(`  remove ${plural(counts.added, 'newer path')}`);
+  output.note(`  revert ${plural(counts.changed, 'changed path')}`);
+  output.note(`  bring back ${plural(counts.removed, 'removed path')}`);
+  output.note(`  move back ${plural(counts.renamed, 'renamed path')}`);
+  output.note('Buckets and their versions are rolled back too. A new snapshot keeps the present state.');
+  if (!output.interactive) refuse('EINVAL', 'there is no terminal to ask, so nothing was changed', 'To confirm, add --yes.');
+  if (!/^y(es)?$/i.test((await output.ask('Roll back? [y/N] '))?.trim() ?? '')) refuse('ECANCELED', 'nothing was changed');
+}
+
+const totalsText = ({ restored, removed, moved }: RollbackState): string[] => [
+  `${restored} restored`,
+  `${removed} removed`,
+  `${moved} moved back`,
+];
+
+async function rollBack(
+  output: Output,
+  client: Client,
+  target: Target,
+): Promise<{ state: RollbackState; failures: RollbackItem[]; omissions: RollbackItem[] }> {
+  const startMs = systemClock.monotonicMs();
+  const [failures, omissions]: [RollbackItem[], RollbackItem[]] = [[], []];
+  let state: RollbackState = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
+  try {
+    for await (const page of taskPages(client, { verb: 'snapshot-rollback', ...target })) {
+      ({ state } = page);
+      for (const item of page.items) {
+        output.warning(`${item.path}: ${item.reason}`);
+        const kept = item.kind === undefined ? failures : omissions;
+        if (kept.length < FAILURES_KEPT_MAX) kept.push(item);
+      }
+      const { fraction } = state;
+      const seconds = (systemClock.monotonicMs() - startMs) / 1000;
+      // The estimate does not know the files below new directories, so it can end before the work does.
+      const known = fraction > 0 && fraction < 1 ? { fraction, secondsLeft: (seconds / fraction) * (1 - fraction) } : {};
+      if (!page.done) output.progress('rollback', { ...known, details: totalsText(state) });
+    }
+  } catch (thrown) {
+    const { code, message, hint } = asOperatingError(thrown);
+    if (state.present === null) throw thrown;
+    throw new OperatingError(code, `the rollback is incomplete: ${message}`, {
+      hint: `${hint ?? ''} Run the command again to finish it. Snapshot "${state.present}" holds the state before it.`.trim(),
+    });
+  }
+  return { state, failures, omissions };
+}

@@ -1,0 +1,32 @@
+/** What `snapshot restore` and `snapshot rollback` share: how they read paths, and how many they report. */
+import { isAbsolute } from 'node:path';
+import { OperatingError } from '../../../base/errors.js';
+import { exists } from '../../../config/folders.js';
+import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
+import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
+import { inPool } from '../../shared/path-on-pool.js';
+
+/** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
+export const FAILURES_KEPT_MAX = 1000;
+
+/** Returns the path to restore, which may also be given in the snapshot's directory. @throws OperatingError EINVAL */
+export async function sourceNames(text: string, mountpoint: string | undefined, snapshot: string): Promise<string[]> {
+  const { names } = await inPool(text, mountpoint);
+  const [control, snapshots, name, ...inside] = names;
+  if (control !== CONTROL_NAME) return names;
+  if (snapshots === SNAPSHOTS_NAME && name === snapshot) return inside;
+  throw new OperatingError('EINVAL', `${text} is not in snapshot "${snapshot}"`, { path: text });
+}
+
+/** Returns the path that `--to` names. @throws OperatingError EINVAL */
+export async function targetNames(text: string, mountpoint: string | undefined, isLocal = true): Promise<string[]> {
+  const { names, mounted } = await inPool(text, mountpoint);
+  const [first] = names;
+  if (first === CONTROL_NAME) throw new OperatingError('EINVAL', `nothing can be restored into ${CONTROL_NAME}`, { path: text });
+  // The user who writes "--to /tmp/old" expects the machine's /tmp, and would not find the files in the pool's.
+  if (isLocal && !mounted && isAbsolute(text) && first !== undefined && (await exists(`/${first}`)))
+    throw new OperatingError('EINVAL', `${text} is outside the pool`, {
+      hint: `To copy files out of the pool, use cp on ${CONTROL_NAME}/${SNAPSHOTS_NAME}. For that path inside the pool, omit the first slash.`,
+    });
+  return names;
+}

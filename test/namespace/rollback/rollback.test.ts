@@ -1,0 +1,131 @@
+/** Tests a rollback where it meets locks, quotas, other writers and replicas, and tests what it costs. */
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { codeOf, contentOf, countScanned, O_WRONLY, openPool, pattern, ROOT, root, writeFile, type Pool } from '../fixture.js';
+import { VersionRig } from '../objects/version-fixture.js';
+import { inoAt } from '../snapshots/restore-rig.js';
+import { rollBack, stateOf } from './rig.js';
+
+const plainly = { noReplace: false, exchange: false };
+const mkdir = async ({ namespace }: Pool, parent: number, name: string): Promise<number> =>
+  (await namespace.mkdir(parent, name, 0o755, root)).ino;
+const write = ({ namespace }: Pool, parent: number, name: string, text = name): Promise<number> =>
+  writeFile(namespace, parent, name, Buffer.from(text));
+const read = async (pool: Pool, path: string): Promise<string> => (await contentOf(pool.namespace, await inoAt(pool, path))).toString();
+
+void t.test('renamed entries move back with their inodes, and unchanged directories are not read', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  const [a, b] = [await mkdir(pool, ROOT, 'a'), await mkdir(pool, ROOT, 'b')];
+  const [x, y] = [await write(pool, a, 'x'), await write(pool, a, 'y')];
+  for (let i = 0; i < 600; i++) await namespace.symlink(a, `link${i}`, Buffer.from('x'), root);
+  await namespace.snapshots.create('s');
+  const before = await stateOf(pool);
+  await namespace.rename(a, 'x', a, 'y', { ...plainly, exchange: true }, root);
+  await namespace.setattr(x, { mode: 0o600 }, root);
+  await namespace.rename(ROOT, 'a', b, 'inner', plainly, root);
+  await namespace.rename(ROOT, 'b', ROOT, 'a', plainly, root);
+  const scanned = countScanned(pool.working);
+  const { moved, restored, removed } = await namespace.rollbacks.run(must(namespace.snapshots.get('s'), 's'), [], { presentName: 'p' });
+  test.ok(scanned.rows < 400, `${scanned.rows} rows were scanned`);
+  test.same([moved, restored, removed], [4, 0, 0]);
+  test.same(await Promise.all(['a', 'b', 'a/x', 'a/y'].map((path) => inoAt(pool, path))), [a, b, x, y]);
+  test.same(await stateOf(pool), before);
+});
+
+void t.test('locked files stay and are listed, and a lifted lock comes back', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  const held = await write(pool, ROOT, 'held');
+  await write(pool, ROOT, 'replaced', 'old');
+  await namespace.locker.set(held, undefined, { legalHold: true });
+  await namespace.snapshots.create('s');
+  await namespace.locker.set(held, undefined, { legalHold: false });
+  for (const name of ['held', 'replaced']) await namespace.unlink(ROOT, name, root);
+  const folder = await mkdir(pool, ROOT, 'new');
+  await write(pool, folder, 'plain');
+  for (const ino of [await write(pool, folder, 'locked'), await write(pool, ROOT, 'replaced', 'newer')])
+    await namespace.locker.set(ino, undefined, { immutable: true });
+  const failures = ['/new/locked: the file is immutable', '/replaced: the file is immutable'];
+  test.same((await rollBack(pool, 's')).failures, failures);
+  test.same(
+    [await read(pool, 'replaced'), await read(pool, 'held'), await namespace.lookup(folder, 'plain')],
+    ['newer', 'held', undefined],
+  );
+  test.equal(await codeOf(() => namespace.unlink(ROOT, 'held', root)), 'EPERM');
+  test.has(await rollBack(pool, 's'), { failures, failed: 2, restored: 0, removed: 0 }, 'a second run recognises the locked copy');
+});
+
+void t.test('a locked version becomes current again, and a key with a newer locked version stays', async (test) => {
+  const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
+  const { s3, store, bucket } = rig;
+  const lock = { retention: { mode: 'compliance', untilMs: 4e12 }, legalHold: false } as const;
+  for (const key of ['deleted', 'overwritten', 'stuck']) await s3.put(key, 'old', { lock });
+  await rig.namespace.snapshots.create('s');
+  const ids = await rig.ids('overwritten');
+  await store.delete(bucket, 'deleted');
+  await s3.put('overwritten', 'new');
+  await s3.put('stuck', 'locked', { lock });
+  await s3.put('stuck', 'newest');
+  await store.buckets.setVersioning(bucket, { defaultRetention: { mode: 'governance', count: 1, unit: 'days' } });
+  await rig.write('retained', 'by default');
+  const { failures } = await rollBack(s3.pool, 's');
+  test.same(failures.map((line) => line.replace(/ until .*/, '')).sort(), [
+    '/photos/retained: the file is retained in governance mode',
+    '/photos/stuck: the file is retained in compliance mode',
+  ]);
+  const histories = await Promise.all(['deleted', 'overwritten', 'stuck', 'retained'].map((key) => rig.history(key)));
+  test.same(histories, [['old'], ['old'], ['newest', 'locked', 'old'], ['by default']]);
+  test.same([await rig.ids('overwritten'), store.buckets.get('photos')?.defaultRetention], [ids, undefined]);
+});
+
+void t.test('newer files make room in a quota, and a lower quota is respected', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  const home = await mkdir(pool, ROOT, 'home');
+  const [a, z] = [await mkdir(pool, home, 'a'), await mkdir(pool, home, 'z')];
+  await namespace.quotas.set(home, { bytesMax: 10_000 });
+  await namespace.quotas.settled();
+  await writeFile(namespace, a, 'old', pattern(9000, 1));
+  await namespace.snapshots.create('s');
+  await namespace.unlink(a, 'old', root);
+  await writeFile(namespace, z, 'new', pattern(9000, 2));
+  const { failures, present } = await rollBack(pool, 's', 'home');
+  test.same([failures, (await read(pool, 'home/a/old')).length > 0], [[], true]);
+  await namespace.quotas.set(home, { bytesMax: 100 });
+  test.match((await rollBack(pool, present)).failures, [/^\/home\/z\/new: .*quota/]);
+});
+
+void t.test('no data is lost that the snapshot of the present lacks', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  await namespace.snapshots.create('s');
+  const { attributes, handle } = await namespace.create(ROOT, 'open', 0o644, O_WRONLY, root);
+  await namespace.write(attributes.ino, handle, 0, Buffer.from('unflushed'), root);
+  const folder = await mkdir(pool, ROOT, 'new');
+  for (let i = 0; i < 20; i++) await write(pool, folder, `file${i}`);
+  let late: Promise<unknown> | undefined;
+  const { failures, present } = await rollBack(pool, 's', '', {
+    onProgress: async () => void (await (late ??= write(pool, folder, 'late'))),
+  });
+  test.same(failures, ['/new/late: the file was written during the rollback']);
+  await namespace.release(attributes.ino, handle);
+  await rollBack(pool, present);
+  test.equal(await read(pool, 'open'), 'unflushed');
+});
+
+void t.test('a deleted directory comes back with its parents, and a wrong path changes nothing', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  const a = await mkdir(pool, ROOT, 'a');
+  await write(pool, await mkdir(pool, a, 'b'), 'file');
+  await write(pool, a, 'other');
+  await namespace.snapshots.create('s');
+  await namespace.rename(ROOT, 'a', ROOT, 'moved', plainly, root);
+  const codes = [];
+  for (const path of ['moved', 'a/other', 'a/..']) codes.push(await codeOf(() => rollBack(pool, 's', path)));
+  test.same([codes, namespace.snapshots.all().length], [['ENOENT', 'ENOTDIR', 'EINVAL'], 1]);
+  await rollBack(pool, 's', 'a/b');
+  test.same([await read(pool, 'a/b/file'), await read(pool, 'moved/b/file')], ['file', 'file']);
+  test.equal(await namespace.lookup(await inoAt(pool, 'a'), 'other'), undefined);
+});
