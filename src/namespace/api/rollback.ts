@@ -28,12 +28,12 @@ export interface RollbackOptions {
 }
 
 export interface Rollbacks {
-  /** @throws OperatingError what `run` would throw before its first change: ENOENT, ENOTDIR, EBUSY, ENOTSUP, EPERM (a replica) */
+  /** @throws OperatingError what `run` would throw before its first change: ENOENT, ENOTDIR, EBUSY, ENOTSUP, EROFS (a replica) */
   check(snapshot: Snapshot, path: readonly string[]): Promise<void>;
   /**
    * Takes a snapshot of the present, and then makes a directory equal to the snapshot's by ordinary changes. It destroys nothing that the
    * new snapshot lacks. A rollback that was interrupted can be repeated.
-   * @throws OperatingError also ENOSPC, EROFS, ESTALE
+   * @throws OperatingError also ENOSPC, ESTALE
    */
   run(snapshot: Snapshot, path: readonly string[], options: RollbackOptions): Promise<RollbackProgress>;
 }

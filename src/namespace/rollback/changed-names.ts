@@ -1,17 +1,14 @@
 /** Finds the names and keys that a rollback must examine, from the table of changes. Beyond its bounds, it examines more than it must. */
-import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { KeyReader } from '../../index/kv/keys.js';
-import { pages } from '../../index/kv/pages.js';
 import { INODE_LOCK_FLAGS, ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
-import { changeKey, changeRange, parseChangeKey } from '../../index/schema/snapshot-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import { sameTime } from '../api/file-clock.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { DIFF_SEARCHED_FILES_MAX, ROLLBACK_NAMES_MAX } from '../limits.js';
+import { changedKeys } from '../snapshots/changed-keys.js';
 import { hasChanged, type Seen } from '../snapshots/comparison.js';
 import { hintedName } from '../snapshots/moves.js';
 import { SavedState, type Source } from '../snapshots/saved-state.js';
@@ -64,18 +61,6 @@ export class MarkedNames extends NameSets {
   }
 }
 
-/** Yields the keys of a table that were written since a snapshot, some of them several times. `view` must not change meanwhile. */
-async function* writtenKeys(view: Source, clock: Pick<Clock, 'yield'>, since: number, table: number): AsyncGenerator<Buffer, void> {
-  for (let from = since; ; await clock.yield()) {
-    const [next] = await view.scan(changeRange(from, Infinity, 1));
-    if (next === undefined) return;
-    const { id } = parseChangeKey(next.key);
-    const range = { start: changeKey(id, Buffer.of(table)), end: changeKey(id, Buffer.of(table + 1)), limit: CHANGE_STEP_ROWS / 8 };
-    for await (const rows of pages(view, range, clock)) for (const { key } of rows) yield parseChangeKey(key).key;
-    from = id + 1;
-  }
-}
-
 /** Returns false if only the names of a file have changed. */
 async function differs(old: Seen, now: Seen): Promise<boolean> {
   const [a, b] = [old.row, now.row];
@@ -96,7 +81,7 @@ export interface ChangeSource {
 export async function markChanges({ view, clock, since, pause }: ChangeSource, marks: MarkedNames): Promise<void> {
   const [state, live] = [new SavedState(view, since, clock), new SavedState(view, Infinity, clock)];
   const paths = new StatePaths(state, clock);
-  for await (const key of writtenKeys(view, clock, since, TABLES.dirent)) {
+  for await (const key of changedKeys(view, clock, since, Infinity, TABLES.dirent)) {
     const { parent, name } = nameInKey(key);
     if (parent < since && (await state.dirent(parent, name))?.ino !== (await live.dirent(parent, name))?.ino)
       await marks.mark(parent, name);
@@ -115,7 +100,7 @@ export async function markChanges({ view, clock, since, pause }: ChangeSource, m
     }
     searched.clear();
   };
-  for await (const key of writtenKeys(view, clock, since, TABLES.inode)) {
+  for await (const key of changedKeys(view, clock, since, Infinity, TABLES.inode)) {
     await pause();
     const old: InodeRow | undefined = await state.inode(parseNumberKey(key));
     const row = old && (await live.inode(old.ino));
@@ -132,14 +117,14 @@ export async function markChanges({ view, clock, since, pause }: ChangeSource, m
 }
 
 /** Returns the keys whose older versions or delete markers have changed. */
-export async function changedKeys({ view, clock, since, pause }: ChangeSource): Promise<NameSets> {
+export async function changedHistories({ view, clock, since, pause }: ChangeSource): Promise<NameSets> {
   const [keys, state] = [new NameSets(), new SavedState(view, since, clock, true)];
-  for await (const written of writtenKeys(view, clock, since, TABLES.version)) {
+  for await (const written of changedKeys(view, clock, since, Infinity, TABLES.version)) {
     const reader = new KeyReader(written);
     keys.add(reader.number(), reader.text());
     await pause();
   }
-  for await (const written of writtenKeys(view, clock, since, TABLES.inode)) {
+  for await (const written of changedKeys(view, clock, since, Infinity, TABLES.inode)) {
     const key = versionLinkKey(parseNumberKey(written));
     const value = await state.get(key);
     const link = value && decodeVersionLink({ key, value });

@@ -152,8 +152,10 @@ export class EntryEditor {
   link(source: InodeRow, ino: Ino, place: Place): Promise<boolean> {
     return this.run.step(async (change, now) => {
       const row = await change.inode(ino);
-      if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || place.bucket !== undefined) return false;
-      if ((await nameOf(change, row)) !== undefined && this.#isEnclosed(await ancestors(change, row.parent))) return false;
+      if (row === undefined || !hasName(row) || row.links >= LINKS_MAX) return false;
+      const above = (await nameOf(change, row)) === undefined ? [] : await ancestors(change, row.parent);
+      // A version has one key.
+      if (isRegular(row.mode) && (place.bucket !== undefined || this.#isEnclosed(above))) return false;
       await this.#vacate(change, place, source, now);
       const linked = changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES, ctime: now });
       await addEntry(change, place.parent, place.name, linked, now);

@@ -5,6 +5,7 @@ import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { changedInode, ROOT_INO } from '../../index/schema/inode-row.js';
 import { S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
+import { ReplicaError } from '../api/replica-error.js';
 import type { RollbackOptions, RollbackProgress, Rollbacks } from '../api/rollback.js';
 import type { Snapshot } from '../api/snapshots.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
@@ -12,9 +13,10 @@ import type { Path } from '../snapshots/restore-run.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { checkName } from '../tree/directories.js';
+import { leadsIntoReplica } from '../tree/replica-directories.js';
 import type { CommitScheduler } from '../write/scheduler.js';
 import { BucketMatcher } from './bucket-matcher.js';
-import { changedKeys, markChanges, MarkedNames } from './changed-names.js';
+import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
 import { EntryEditor, type Surroundings } from './entry-editor.js';
 import { InodeMatcher } from './inode-matcher.js';
 import { KeyHistories } from './key-histories.js';
@@ -43,22 +45,13 @@ export class PoolRollbacks implements Rollbacks {
       );
     if (!snapshot.full && metadataStore.buckets.size > 0)
       refuse('ENOTSUP', 'an earlier release took the snapshot, so it holds no buckets or versions', 'Use "ostraka snapshot restore".');
-    const checkWritable = (ino: Ino | undefined): void => {
-      if (metadataStore.replicas.get(ino ?? 0) !== undefined)
-        refuse(
-          'EPERM',
-          'the directory is in a replica, which only its sender changes',
-          'Promote the replica first, or roll back its source.',
-        );
-    };
+    if (await leadsIntoReplica(metadataStore, ROOT_INO, path)) throw new ReplicaError();
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
     let [old, live]: [Ino, Ino | undefined] = [ROOT_INO, ROOT_INO];
-    checkWritable(live);
     for (const name of path) {
       const entry = await state.dirent(old, name);
       const present: DirentRow | undefined = live === undefined ? undefined : await metadataStore.dirent(live, name);
       live = present?.ino;
-      checkWritable(live);
       if (entry === undefined)
         refuse('ENOENT', `the snapshot "${snapshot.name}" has no such directory`, "Give the path from the pool's root.");
       if (entry.type !== S_IFDIR) refuse('ENOTDIR', 'only a directory can be rolled back', 'For a file, use "ostraka snapshot restore".');
@@ -86,14 +79,14 @@ export class PoolRollbacks implements Rollbacks {
     const { activeInodes, changes, scheduler, snapshots } = this.parts;
     for (const { ino, openForWriting } of activeInodes.all()) if (openForWriting) await changes.flushKernel?.(ino);
     await scheduler.commitAll(activeInodes.all().filter(({ top }) => top !== undefined));
-    return snapshots.create(name);
+    return snapshots.create(name, false, 'index');
   }
 }
 
 async function rollBack(run: RollbackRun, path: Path): Promise<RollbackProgress> {
   await run.settings.load();
   const inodes = new InodeMatcher(run);
-  const histories = new KeyHistories(run, inodes, await run.withChanges(changedKeys));
+  const histories = new KeyHistories(run, inodes, await run.withChanges(changedHistories));
   const buckets = new BucketMatcher(run, histories, path);
   const matchers = { inodes, histories, buckets };
   await buckets.prepare();

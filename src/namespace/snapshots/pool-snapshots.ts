@@ -124,10 +124,11 @@ export class PoolSnapshots implements api.SnapshotStore {
     return snapshot;
   }
 
-  async create(name: string, scheduled = false): Promise<api.Snapshot> {
+  /** @param needsRoom with 'index', a pool that has no room for file data takes the snapshot too */
+  async create(name: string, scheduled = false, needsRoom: 'data' | 'index' = 'data'): Promise<api.Snapshot> {
     const { activeInodes, scheduler, writeBack, metadataStore } = this.#options;
     checkName(name);
-    await writeBack.room();
+    if (needsRoom === 'data' || !this.#set.indexHasRoom()) await writeBack.room();
     // The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written stays as committed.
     await scheduler.commitAll(activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting));
     // The live rows of a replica are a mixture of two states while received changes are applied.

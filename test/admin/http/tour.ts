@@ -96,6 +96,8 @@ async function files(call: Call): Promise<void> {
   await call('snapshot-restore', { name: 'first', path: ['photos', 'a'], to: ['copy'], escaped: false, omissions: true });
   await call('snapshot-restore', { name: 'first', path: ['photos', 'a', 'b'], to: ['copy', 'c'], escaped: true });
   await call('bucket-create', { name: 'published', directory: '/copy' });
+  await call('snapshot-rollback-summary', { name: 'first', path: ['photos'], escaped: false });
+  await call('snapshot-rollback', { name: 'gone', path: ['photos', 'a'], escaped: true });
   await call('snapshot-diff', { from: 'first' });
   await call('snapshot-diff', { from: 'first', to: 'gone' });
   await call('snapshot-hold', { name: 'first', until: inAnHour() });

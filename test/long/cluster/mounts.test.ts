@@ -71,6 +71,8 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     await writeFile(at(a, 'bucket/key'), 'mounted');
     t.equal(await (await client.send(new GetObjectCommand({ Bucket: 'bucket', Key: 'key' }))).Body?.transformToString(), 'mounted');
     t.equal(await readFile(at(b, '.ostraka/snapshots/before/bucket/key'), 'utf8'), 'other');
+    await b.ostraka(['snapshot', 'rollback', CLUSTER, 'before', '--path', at(b, 'bucket'), '--yes']);
+    for (const node of nodes) t.equal(await readFile(at(node, 'bucket/key'), 'utf8'), 'other');
     t.match(await readFile(at(b, '.ostraka/health'), 'utf8'), /^good/);
     t.match(await b.json('status', b.mountpoint), { pool: CLUSTER, mountpoint: b.mountpoint });
     t.match((await b.ostraka(['where', at(b, 'large')])).stdout, /s3:\/\//);

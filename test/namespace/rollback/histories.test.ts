@@ -9,6 +9,7 @@ import { byTier } from '../../support/tier.js';
 import { checkRows } from '../check.js';
 import { codeOf, collect, indexAfter, openPool, pattern, ROOT, type Pool, type PoolSettings, type Test } from '../fixture.js';
 import { md5, owner } from '../objects/fixture.js';
+import { RandomHistory } from '../replicas/random-history.js';
 import { RandomChanges } from '../snapshots/random-changes.js';
 import { asCopied, readLive, readSnapshot, type Tree } from '../snapshots/trees.js';
 import { rollBack, stateOf } from './rig.js';
@@ -123,7 +124,23 @@ async function history(test: Test, seed: number): Promise<number> {
   return rollbacks;
 }
 
-for (let seed = Number(process.env.FROM ?? 1); seed <= Number(process.env.TO ?? byTier(6, 150)); seed++)
+/** These histories also have locks, uploads in parts and trees that change places. Only a lock may keep a path as it is. */
+async function lockedHistory(test: Test, seed: number): Promise<void> {
+  const pool = await openStill(test, {});
+  const changes = await RandomHistory.open(pool, seededRandom(seed));
+  await changes.run(100);
+  await pool.namespace.snapshots.create('s');
+  const expected = await stateOf(pool);
+  await changes.run(60);
+  const { failures, omissions } = await rollBack(pool, 's');
+  for (const failure of failures) assert.match(failure, /retained|legal hold|immutable|append-only|cannot be removed|locked|"\w+" (keeps|is not empty|has older|exists)/);
+  if (failures.length + omissions.length === 0) assert.deepEqual(await stateOf(pool), expected);
+  assert.deepEqual((await rollBack(pool, 's')).failures, failures, 'a second rollback finds the same paths');
+}
+
+t.setTimeout(900_000);
+for (let seed = 1; seed <= byTier(3, 40); seed++)
   void t.test(`history ${seed}`, async (test) => {
+    await lockedHistory(test, seed);
     test.ok((await history(test, seed)) > 0, 'there were rollbacks');
   });

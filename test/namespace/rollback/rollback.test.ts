@@ -3,6 +3,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { codeOf, contentOf, countScanned, O_WRONLY, openPool, pattern, ROOT, root, writeFile, type Pool } from '../fixture.js';
 import { VersionRig } from '../objects/version-fixture.js';
+import { outgoing, receiveStream, streamOf } from '../replicas/support.js';
 import { inoAt } from '../snapshots/restore-rig.js';
 import { rollBack, stateOf } from './rig.js';
 
@@ -128,4 +129,32 @@ void t.test('a deleted directory comes back with its parents, and a wrong path c
   await rollBack(pool, 's', 'a/b');
   test.same([await read(pool, 'a/b/file'), await read(pool, 'moved/b/file')], ['file', 'file']);
   test.equal(await namespace.lookup(await inoAt(pool, 'a'), 'other'), undefined);
+});
+
+void t.test('a pool that is full can be rolled back', async (test) => {
+  const pool = await openPool(test);
+  const { namespace, storage } = pool;
+  await writeFile(namespace, ROOT, 'old', pattern(130_000, 1));
+  await namespace.snapshots.create('s');
+  const before = await stateOf(pool);
+  await namespace.unlink(ROOT, 'old', root);
+  await writeFile(namespace, ROOT, 'new', pattern(130_000, 2));
+  storage.capacityBytes = storage.usedBytes;
+  await namespace.space.refresh(true);
+  test.equal(await codeOf(() => namespace.snapshots.create('other')), 'ENOSPC');
+  await rollBack(pool, 's');
+  test.same(await stateOf(pool), before);
+});
+
+void t.test('a replica is left alone, and a path in one is refused', async (test) => {
+  const [source, pool] = [await openPool(test), await openPool(test)];
+  await write(source, await mkdir(source, ROOT, 'folder'), 'file');
+  await source.namespace.snapshots.create('sent');
+  await pool.namespace.snapshots.create('s');
+  const { snapshot } = await receiveStream(pool, await streamOf(await outgoing(source, 'sent')), ['copies', 'one']);
+  await write(pool, await inoAt(pool, 'copies'), 'own');
+  test.equal(await codeOf(() => rollBack(pool, snapshot.name, 'copies/one/folder')), 'EROFS');
+  const omissions = ['/copies/one: the directory is a replica, which only its sender changes'];
+  test.has(await rollBack(pool, 's'), { omissions, omitted: 1, failed: 0, removed: 1 });
+  test.equal(await read(pool, 'copies/one/folder/file'), 'file');
 });
