@@ -1471,6 +1471,61 @@ export interface Operations {
       done: boolean;
     };
   };
+  /** Check that a rollback is possible, and count what it would undo. */
+  'snapshot-rollback-summary': {
+    request: {
+      name: string;
+      /** The names from the root of the pool to a directory. The default is the entire pool. The default is []. */
+      path?: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<unknown>;
+      /** The lines of the diff from the snapshot to the present that concern the directory, which the rollback undoes. */
+      state: {
+        added: number;
+        changed: number;
+        removed: number;
+        renamed: number;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Take a snapshot of the present, return a tree to an earlier one, and list what stays different. */
+  'snapshot-rollback': {
+    request: {
+      name: string;
+      /** The names from the root of the pool to a directory. The default is the entire pool. The default is []. */
+      path?: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        path: string;
+        reason: string;
+        /** What was left as it is on purpose. A path that failed has none. */
+        kind?: string;
+      }>;
+      state: {
+        /** The name of the snapshot that holds the state before the rollback. */
+        present: string | null;
+        /** The files, directories, versions and buckets that were put back, or that got their attributes back. */
+        restored: number;
+        removed: number;
+        moved: number;
+        /** The paths that still differ from the snapshot. */
+        failed: number;
+        omitted: number;
+        /** An estimate of the work that is done, from 0 to 1. */
+        fraction: number;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
   /** Delete a snapshot, and free the space that only it holds. */
   'snapshot-delete': {
     request: {
@@ -1489,7 +1544,7 @@ export interface Operations {
       done: boolean;
     };
   };
-  /** Fetch the next page of a list, a diff, a restore or a deletion. */
+  /** Fetch the next page of a list, a diff, a restore, a rollback or a deletion. */
   'snapshot-more': {
     request: Record<string, never>;
     answer: {

@@ -32,21 +32,21 @@ t.test('the mount shows the snapshot at once, and the snapshot of the present un
   t.equal(await everythingIn(tree), changed);
 });
 
-t.test('a locked file stays, and the exit code says so', { skip: longOnly() }, async (t) => {
+t.test('a locked file stays, and the exit code says so', { skip: longOnly }, async (t) => {
   await run('chattr', ['+i', pool.at('outside')]);
   t.match(await rollback('one', '--yes'), { code: 1, stderr: /\/outside: the file is immutable[^]*1 path could not be rolled back/ });
   t.equal(await everythingIn(tree), before);
   await run('chattr', ['-i', pool.at('outside')]);
 });
 
-t.test('it asks on a terminal', { skip: longOnly() || (await lacking('script')) }, async (t) => {
+t.test('it asks on a terminal', { skip: longOnly || (await lacking('script')) }, async (t) => {
   const script = 'echo "$1" | script -qec "$2 $3 snapshot rollback $4 one" /dev/null';
   const typed = (text: string): Promise<RunResult> => shell(script, [text, process.execPath, mainProgram, pool.name], { env: pool.env, mayFail: true });
   t.match(await typed(''), { code: 1, stdout: /Roll back\?[^]*nothing was changed/ });
   t.match(await typed('Y'), { code: 0, stdout: /Rolled pool .* 1 removed/ });
 });
 
-t.test('it can be repeated after kill -9', { skip: longOnly(), timeout: 300_000 }, async (t) => {
+t.test('it can be repeated after kill -9', { skip: longOnly, timeout: 300_000 }, async (t) => {
   await shell('cd "$1" && mkdir many && cd many && seq 8000 | xargs touch', [tree]);
   await pool.ostraka(['snapshot', 'create', pool.name, 'two']);
   const wanted = await everythingIn(tree);
