@@ -6,7 +6,7 @@
  * Every other account stays as it is, and the notes say what was left out because of it.
  */
 import { Buffer } from 'node:buffer';
-import { createHash } from 'node:crypto';
+import { sha256Of } from '../base/crypto/sha256.js';
 import * as v from 'valibot';
 import type { Uuid } from '../base/data/ids.js';
 import { flag, integer, type Infer } from '../base/data/schemas.js';
@@ -107,7 +107,7 @@ function parse(bytes: Buffer): Exported {
   return parsed.output;
 }
 
-const digest = (text: string, characters: number): string => createHash('sha256').update(text).digest('base64').slice(0, characters);
+const digest = (text: string, characters: number): string => sha256Of(text).toString('base64').slice(0, characters);
 const digestOf = (kind: Kind, account: Account): string => digest(kind + JSON.stringify(account), ACCOUNT_CHARACTERS);
 const isSame = (a: Account | undefined, b: Account): boolean => JSON.stringify(a) === JSON.stringify(b);
 const byName = <T extends Account>(all: readonly T[]): Map<string, T> => new Map(all.map((account) => [account.name, account]));

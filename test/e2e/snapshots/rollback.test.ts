@@ -15,7 +15,10 @@ const rollback = (...args: string[]): Promise<RunResult> => pool.ostraka(['snaps
 await buildTree(tree);
 await pool.ostraka(['snapshot', 'create', pool.name, 'one']);
 const before = await everythingIn(tree);
-await shell('cd "$1" && mv a moved && mkdir a && echo new >a/new && echo more >>large && chmod 666 private && rm program && echo 1 >../outside', [tree]);
+await shell(
+  'cd "$1" && mv a moved && mkdir a && echo new >a/new && echo more >>large && chmod 666 private && rm program && echo 1 >../outside',
+  [tree],
+);
 const changed = await everythingIn(tree);
 
 t.test('without a terminal it shows the summary, and changes nothing', async (t) => {
@@ -41,7 +44,8 @@ t.test('a locked file stays, and the exit code says so', { skip: longOnly }, asy
 
 t.test('it asks on a terminal', { skip: longOnly || (await lacking('script')) }, async (t) => {
   const script = 'echo "$1" | script -qec "$2 $3 snapshot rollback $4 one" /dev/null';
-  const typed = (text: string): Promise<RunResult> => shell(script, [text, process.execPath, mainProgram, pool.name], { env: pool.env, mayFail: true });
+  const typed = (text: string): Promise<RunResult> =>
+    shell(script, [text, process.execPath, mainProgram, pool.name], { env: pool.env, mayFail: true });
   t.match(await typed(''), { code: 1, stdout: /Roll back\?[^]*nothing was changed/ });
   t.match(await typed('Y'), { code: 0, stdout: /Rolled pool .* 1 removed/ });
 });

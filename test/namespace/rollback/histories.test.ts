@@ -133,7 +133,8 @@ async function lockedHistory(test: Test, seed: number): Promise<void> {
   const expected = await stateOf(pool);
   await changes.run(60);
   const { failures, omissions } = await rollBack(pool, 's');
-  for (const failure of failures) assert.match(failure, /retained|legal hold|immutable|append-only|cannot be removed|locked|"\w+" (keeps|is not empty|has older|exists)/);
+  for (const failure of failures)
+    assert.match(failure, /retained|legal hold|immutable|append-only|cannot be removed|locked|"\w+" (keeps|is not empty|has older|exists)/);
   if (failures.length + omissions.length === 0) assert.deepEqual(await stateOf(pool), expected);
   assert.deepEqual((await rollBack(pool, 's')).failures, failures, 'a second rollback finds the same paths');
 }
