@@ -105,6 +105,30 @@ groups:
         annotations:
           summary: 'Pool {{ $labels.pool }} has no successful scrub on record.'
           description: 'Run "ostraka scrub {{ $labels.pool }}".'
+      - alert: OstrakaBackupOverdue
+        expr: ostraka_backup_overdue == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Backup {{ $labels.backup }} of pool {{ $labels.pool }} has no recent good copy.'
+          description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
+      - alert: OstrakaBackupFailed
+        expr: ostraka_backup_failed == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The last run of backup {{ $labels.backup }} of pool {{ $labels.pool }} failed.'
+          description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
+      - alert: OstrakaReplicaFailed
+        expr: ostraka_replicas_failed > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Pool {{ $labels.pool }} cannot apply the changes that a replica has received.'
+          description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
       - alert: OstrakaMountErrors
         expr: increase(ostraka_mount_errors_total[10m]) > 0
         labels:

@@ -259,6 +259,7 @@ export class Daemon {
       s3: this.#s3,
       audit: this.#audit,
       snapshots: this.#schedules && (await reportSnapshots(pool, this.#schedules.scheduler)),
+      copies: this.#schedules?.backups,
       lifecycleFailure: this.#schedules?.lifecycle.failure,
       scheduleFailure: this.#schedules?.scheduler.failure,
       stateFolder: this.#options.folders.state,

@@ -3,8 +3,10 @@ import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import type { ClassReport, Survival } from '../../monitoring/api/class-report.js';
+import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
 import type { UploadsSummary } from '../../monitoring/api/server-report.js';
 import type { StatusReport, DiskReport } from '../../monitoring/api/status-report.js';
+import type { BackupReport, ReplicaReport } from '../../pool/backups/backup-report.js';
 import { activePeriods, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { Output, Labelled } from '../shared/output.js';
 import { formatSize, formatTime, formatSince, present } from '../shared/values.js';
@@ -47,6 +49,31 @@ export function uploadsText(uploads: UploadsSummary | undefined): string | undef
   return oldest === null
     ? undefined
     : `${count} unfinished, holding ${formatBytes(bytes)}; the oldest was started at ${formatTime(oldest)}`;
+}
+
+function backupText({ colours }: Output, backup: BackupReport): string {
+  const { name, last_good: good, last_failure: failure, every_seconds: every, running } = backup;
+  const age = good === null ? 'no copy yet' : `last good copy ${formatSince(good.at)}`;
+  return present(
+    `${name}: ${backup.overdue ? colours.red(`overdue, ${age}`) : age}`,
+    every === null ? 'runs on request' : `runs every ${spanText(every)}`,
+    running !== null && progressText(running),
+    failure !== null && colours.yellow(`failed ${formatSince(failure.at)}: ${failure.message}`),
+  ).join('; ');
+}
+
+function replicaText({ colours }: Output, replica: ReplicaReport): string {
+  const { path, state_at: at, failure } = replica;
+  return present(
+    `${path}: ${at === null ? 'no complete copy yet' : `a copy that was taken ${formatSince(at)}`}`,
+    failure === null ? transferText(replica) : colours.red(`received changes cannot be applied: ${failure}`),
+  ).join('; ');
+}
+
+/** Prints a line for each backup and each replica. @param prefix names the partition of a cluster */
+export function printCopies(output: Output, { backups, replicas }: Pick<StatusReport, 'backups' | 'replicas'>, prefix = ''): void {
+  for (const backup of backups ?? []) output.field('backup', prefix + backupText(output, backup));
+  for (const replica of replicas ?? []) output.field('replica', prefix + replicaText(output, replica));
 }
 
 /** "24 hourly, 30 daily" */

@@ -8,6 +8,7 @@ import { plural } from '../../base/plural.js';
 import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
 import type { Job } from '../../durability/jobs/progress.js';
+import { backupReportSchema, replicaReportSchema } from '../../pool/backups/backup-report.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { type PlannedOutages, TAKEN_OFFLINE } from '../../pool/members/planned-outages.js';
 import { classReportSchema, survivalSchema, awaitingReportSchema } from './class-report.js';
@@ -245,6 +246,9 @@ export const statusReportSchema = v.object({
   s3: about('Null unless S3 is enabled.', v.nullish(s3ReportSchema)),
   console: about('Null unless the console is enabled.', v.nullish(consoleReportSchema)),
   snapshots: about('Null while the pool is closed.', v.nullish(snapshotsStatusSchema)),
+  /** A backup that fails does not affect the pool's health, because the pool has lost nothing. */
+  backups: about('This field and the next are null while the pool is closed, and if they cannot be read.', v.nullish(v.array(backupReportSchema))),
+  replicas: v.nullish(v.array(replicaReportSchema)),
   uploads: about('The unfinished multipart uploads. It is absent while the pool is closed.', v.optional(uploadsSummarySchema)),
   audit: about('The count begins when the daemon starts. Null while the pool is closed.', v.nullish(v.object({ dropped_lines: count }))),
   /** Present if the pool is a partition of a cluster. `node` is the one that was asked. */

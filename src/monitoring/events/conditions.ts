@@ -1,10 +1,11 @@
 /**
  * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the pool already. This
- * file groups its problems so that one cause gives one message, and adds the early warnings: low space, an overdue scrub, and SMART.
+ * file groups its problems so that one cause gives one message, and adds the early warnings: low space, overdue scrubs and backups, and SMART.
  */
 import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
+import { overdueText } from '../api/copies-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
 import { diskName, isAboutDisk } from '../health/verdict.js';
 import { conceal } from '../../process/concealed-log.js';
@@ -115,6 +116,30 @@ function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }
   found.set('scrub', isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS });
 }
 
+/** The keys of these troubles continue with a colon and the name of the backup. */
+const [BACKUP_OVERDUE, BACKUP_FAILED] = ['backup-overdue', 'backup-failed'];
+const REPLICA_FAILED = 'replica-failed';
+
+function addCopies(found: Conditions, status: StatusReport, state: EventState, now: number): void {
+  const { backups, replicas } = status;
+  if (!backups || !replicas) {
+    for (const key of Object.keys(state.troubles))
+      if ([BACKUP_OVERDUE, BACKUP_FAILED, REPLICA_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
+    return;
+  }
+  for (const backup of backups) {
+    const { name, overdue, last_failure: failure } = backup;
+    const cause = failure === null ? '' : withoutNames(status, failure.message).replace(/\.?$/, '.');
+    // A pool that has just been opened gets the time to make a copy, and a failed run to be retried.
+    const warn = (kind: string, message: string): unknown => found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+    if (overdue) warn(BACKUP_OVERDUE, overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
+    if (failure !== null) warn(BACKUP_FAILED, `Backup "${name}" has failed: ${cause}`);
+  }
+  const stuck = replicas.flatMap(({ path, failure }) => (failure === null ? [] : withoutNames(status, `"${path}": ${failure}`)));
+  const message = `Received changes cannot be applied, so a replica still shows its old state: ${stuck.join('; ')}.`;
+  if (stuck.length > 0) found.set(REPLICA_FAILED, { kind: REPLICA_FAILED, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+}
+
 export function isScrubbing({ jobs }: StatusReport): boolean {
   return jobs.some(({ kind, state }) => kind === 'scrub' && (state === 'running' || state === 'waiting'));
 }
@@ -126,12 +151,17 @@ export function conditionsOf(status: StatusReport, state: EventState, now: numbe
   addPool(found, status);
   addSpace(found, status, state);
   addScrub(found, status, state, now);
+  addCopies(found, status, state, now);
   return found;
 }
 
 /** Words the end of the trouble with this key. */
 export function endingOf(key: string, trouble: EventState['troubles'][string], status: StatusReport): Pick<NewEvent, 'kind' | 'message'> {
   const [topic, id] = key.split(':');
+  if (topic === BACKUP_OVERDUE || topic === BACKUP_FAILED) {
+    const outcome = topic === BACKUP_OVERDUE ? 'is no longer overdue' : 'has made a good copy again';
+    return { kind: 'resolved', message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.` };
+  }
   const disk = status.disks.find((each) => each.id === id);
   const health = `The pool's health is ${status.health}.`;
   if (id !== undefined && disk === undefined) return { kind: 'disk-removed', message: `Disk ${trouble.disk} has left the pool. ${health}` };

@@ -1,4 +1,5 @@
-/** The metrics that come from a status report: problems, redundancy, space and the state of each disk. */
+/** The metrics that come from a status report: problems, redundancy, space, copies and the state of each disk. */
+import type { BackupReport } from '../../pool/backups/backup-report.js';
 import type { DiskReport, ProblemCode, ShownDiskState, StatusReport } from '../api/status-report.js';
 import { stateSet, type Scrape, type Series } from './scrape.js';
 
@@ -80,8 +81,27 @@ function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
   scrape.counter('disk_errors_total', 'The I/O errors of a disk.', errors);
 }
 
+function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
+  const perBackup = (name: string, help: string, value: (backup: BackupReport) => Series[1]): void =>
+    scrape.gauge(`backup_${name}`, help, backups?.map((each): Series => [{ backup: each.name }, value(each)]));
+  scrape.gauge('backups', 'The number of backups that are defined.', backups?.length);
+  perBackup('last_good_timestamp_seconds', 'The time of the state in the last good copy, or 0.', (each) => each.last_good?.at ?? 0);
+  perBackup('last_sent_bytes', 'What the last good run has sent.', (each) => each.last_good?.sent_bytes);
+  perBackup('interval_seconds', 'The time between the scheduled runs of a backup.', (each) => each.every_seconds);
+  perBackup('overdue', 'Whether the last good copy is older than two intervals.', (each) => each.overdue);
+  perBackup('failed', 'Whether the last run of a backup has failed.', (each) => each.last_failure !== null);
+  perBackup('running', 'Whether a backup is running.', (each) => each.running !== null);
+  perBackup('progress_ratio', 'The part of the present step that is done.', (each) => each.running?.fraction);
+  // The path of a replica is the name of a file, so it cannot be a label.
+  const oldest = replicas?.length ? Math.min(...replicas.map((each) => each.state_at ?? 0)) : undefined;
+  scrape.gauge('replicas', 'The number of directories that are replicas.', replicas?.length);
+  scrape.gauge('replicas_failed', 'The replicas whose changes cannot be applied.', replicas?.filter((each) => each.failure !== null).length);
+  scrape.gauge('replica_oldest_timestamp_seconds', 'The time of the oldest state that a replica shows, or 0.', oldest);
+}
+
 export function addStatusMetrics(scrape: Scrape, status: StatusReport): void {
   addRedundancy(scrape, status);
   addSpace(scrape, status);
   addDisks(scrape, status.disks);
+  addCopies(scrape, status);
 }

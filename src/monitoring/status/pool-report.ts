@@ -2,7 +2,7 @@
 import { systemClock } from '../../base/async/clock.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../base/data/ids.js';
-import { type OperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
 import type { SetMember } from '../../disk/disk-set.js';
@@ -11,6 +11,7 @@ import type { DrainResult } from '../../durability/repair/drain.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import { keepsUnknown } from '../../durability/space/orphans.js';
 import { diskLevel } from '../../durability/survey/survey.js';
+import type { CopiesReport, CopiesReporter } from '../../pool/backups/backup-report.js';
 import type { CountedContents } from '../../pool/jobs/disk-contents.js';
 import { activePeriods } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
@@ -19,6 +20,7 @@ import { indexRisks } from '../../pool/members/index-risks.js';
 import type { Pool } from '../../pool/pool.js';
 import { votersOf } from '../../quorum/change-membership.js';
 import { compressionReport } from '../api/compression-report.js';
+import { overdueText } from '../api/copies-text.js';
 import type { FrontEndReport } from '../api/front-end-report.js';
 import type { S3Report } from '../api/server-report.js';
 import {
@@ -48,6 +50,7 @@ export interface ReportOptions {
   readonly s3?: { readonly report: S3Report | null; readonly failure: OperatingError | undefined } | undefined;
   readonly audit?: { readonly dropped: number; readonly failure: OperatingError | undefined } | undefined;
   readonly snapshots?: SnapshotsStatus | undefined;
+  readonly copies?: CopiesReporter | undefined;
   /** Why the last round of the snapshot schedule failed. */
   readonly scheduleFailure?: OperatingError | undefined;
   readonly lifecycleFailure?: OperatingError | undefined;
@@ -83,7 +86,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
-  const troubles = troublesOf(options);
+  const { copies, troubles } = await copiesAndTroubles(options);
   // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
   const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
   const { health, problems } = deriveHealth({
@@ -119,7 +122,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     problems,
     disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
     warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
-    messages: [...problems.map(({ message }) => message), ...notes(options, emptied, keptUnknown)],
+    messages: [...problems.map(({ message }) => message), ...copyNotes(copies), ...notes(options, emptied, keptUnknown)],
     code: formatCode(pool.namespace.classes.defined.get()),
     ...classes.status,
     mountpoint: mountpoint ?? null,
@@ -143,10 +146,23 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     front_end: options.frontEnd ?? null,
     s3: options.s3?.report ?? null,
     snapshots: options.snapshots ?? null,
+    backups: copies?.backups ?? null,
+    replicas: copies?.replicas ?? null,
     encrypted: pool.keySlots !== undefined,
     recovery_undecided: pool.undecided,
     audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
+}
+
+/** If the backups cannot be read, that must neither hide the rest of the status nor go unnoticed (I8). */
+async function copiesAndTroubles(options: ReportOptions): Promise<{ copies?: CopiesReport | undefined; troubles: StatusReport['troubles'] }> {
+  const copies = await options.copies?.reports().catch(asOperatingError);
+  if (!(copies instanceof OperatingError)) return { copies, troubles: troublesOf(options) };
+  return { troubles: [...troublesOf(options), { service: 'reading the backups', code: copies.code, message: copies.message }] };
+}
+
+function copyNotes(copies: CopiesReport | undefined): string[] {
+  return (copies?.backups ?? []).filter(({ overdue }) => overdue).map((backup) => overdueText(backup, systemClock.now().seconds));
 }
 
 function troublesOf(options: ReportOptions): StatusReport['troubles'] {

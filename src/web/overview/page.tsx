@@ -5,6 +5,7 @@ import { usePoolStatus } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { Bays } from './bays.js';
+import { Copies } from './copies.js';
 import { EventsPage, RecentEvents } from './events.js';
 import { Figures } from './figures.js';
 import { isActive, jobName, JobProgress } from './job-progress.js';
@@ -36,6 +37,7 @@ function Overview({ status }: { readonly status: StatusReport }) {
           </div>
         ))}
       </Card>
+      <Copies status={status} />
       <Traffic />
       <RecentEvents />
     </>

@@ -13,6 +13,8 @@ interface Advice {
   readonly remedy: string;
   /** Whether the remedy is on the page of the disks. */
   readonly onDisksPage: boolean;
+  /** The pool is healthy, and something else needs attention. */
+  readonly isWarning?: boolean;
 }
 
 const DISK_PROBLEM = /^disk|^too-few-disks$|^pool-full$|^blobs-|^scrub-damage$/;
@@ -71,6 +73,22 @@ function adviceOf(status: StatusReport): Advice {
       headline: 'The pool is healthy, but a disk is about to fail.',
       remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`,
       onDisksPage: true,
+      isWarning: true,
+    };
+  const lagging = status.backups?.find(({ overdue }) => overdue) ?? status.backups?.find(({ last_failure: failure }) => failure !== null);
+  if (lagging !== undefined)
+    return {
+      headline: `The pool is healthy, but backup "${lagging.name}" ${lagging.overdue ? 'is overdue' : 'has failed'}.`,
+      remedy: `Remove the cause, and run "ostraka backup run ${status.pool} ${lagging.name}".`,
+      onDisksPage: false,
+      isWarning: true,
+    };
+  if (status.replicas?.some(({ failure }) => failure !== null) === true)
+    return {
+      headline: 'The pool is healthy, but a replica cannot be brought up to date.',
+      remedy: 'The list of replicas below gives the cause.',
+      onDisksPage: false,
+      isWarning: true,
     };
   const present = status.disks.filter((disk) => disk.present).length;
   const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
@@ -90,8 +108,8 @@ function List({ messages }: { readonly messages: readonly string[] }) {
 }
 
 export function Verdict({ status }: { readonly status: StatusReport }) {
-  const { headline, remedy, onDisksPage } = adviceOf(status);
-  const tone = status.health === 'good' && onDisksPage ? 'warning' : HEALTH[status.health].tone;
+  const { headline, remedy, onDisksPage, isWarning = false } = adviceOf(status);
+  const tone = status.health === 'good' && isWarning ? 'warning' : HEALTH[status.health].tone;
   const problems = status.problems.map(({ message }) => message);
   const details = problems.filter((message) => message !== remedy && !REPEATS_REMEDY.test(message));
   const notes = [...new Set([...status.warnings, ...status.messages])].filter((message) => !problems.includes(message));

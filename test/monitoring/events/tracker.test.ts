@@ -5,6 +5,7 @@ import type { DiskReport, HealthProblem, JobReport, StatusReport } from '../../.
 import { addEvent, emptyState } from '../../../src/monitoring/events/event-store.js';
 import { EVENTS_MAX } from '../../../src/monitoring/events/limits.js';
 import { EventTracker } from '../../../src/monitoring/events/tracker.js';
+import { sampleCopies } from '../copies.js';
 
 const DAY = 86_400;
 const hardware = { device: '/dev/sda', model: 'Acme 4000', serial: 'S-17', smart: 'passed' } as const;
@@ -130,4 +131,20 @@ t.test('the history is bounded', async (t) => {
   const state = emptyState(0);
   for (let i = 0; i < EVENTS_MAX + 5; i++) addEvent(state, i, { kind: 'test', severity: 'info', message: 'a\nb' });
   t.match(state.events, { length: EVENTS_MAX, 0: { id: 6, message: 'a\\nb' } });
+});
+
+t.test('an overdue or failed backup and a stuck replica give one alert each, and one when they are over', async (t) => {
+  const pool = new Watched();
+  const { good, late, whole, stuck } = sampleCopies(pool.seconds);
+  const messages = (count: number): string[] => pool.state.events.slice(-count).map(({ message }) => message);
+  const troubled = { backups: [good, late], replicas: [whole, stuck], encrypted: true };
+  t.same(pool.show(troubled, 30), [], 'a retry may still succeed');
+  t.same(pool.show(troubled, 600), ['backup-overdue', 'backup-failed', 'replica-failed']);
+  t.match(messages(3)[0], 'Backup "cloud" is overdue: its last good copy is 3 h 1 min old, and it should run every 1 h.');
+  t.notMatch(messages(3).join(), /secret|lab/, 'an encrypted pool names no file');
+  t.same(pool.show({ backups: null, replicas: null }), [], 'a status that cannot tell ends nothing');
+  t.same(pool.show({ ...troubled, backups: [good, { ...late, last_failure: null }] }), ['resolved']);
+  t.same(messages(1), ['Backup "cloud" has made a good copy again.']);
+  t.same(pool.show({ backups: [good], replicas: [whole] }), ['resolved', 'resolved']);
+  t.same([messages(2)[0], pool.state.troubles], ['Backup "cloud" was removed.', {}]);
 });

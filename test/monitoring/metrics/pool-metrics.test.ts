@@ -1,4 +1,5 @@
 /** The cases of the metrics that a real pool cannot produce at will: a status that hangs or fails, SMART, and the passing of time. */
+import { readFile } from 'node:fs/promises';
 import t from 'tap';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { noTraffic } from '../../../src/base/data/traffic.js';
@@ -10,7 +11,8 @@ import { S3Meters } from '../../../src/monitoring/metrics/s3-meters.js';
 import type { MetricsSources } from '../../../src/monitoring/metrics/sources.js';
 import type { EndedRequest } from '../../../src/frontend/s3/api/audit.js';
 import { noRefusals } from '../../../src/frontend/s3/api/load.js';
-import { promtool, seriesOf } from './prometheus.js';
+import { sampleCopies } from '../copies.js';
+import { promtool, seriesOf, shipped } from './prometheus.js';
 
 const disk = { number: 1, path: '/a "b"\n\\c', role: 'data', state: 'online', errors: 0, hardware: { serial: 'X1', smart: 'failing' } };
 const GOOD = { health: 'good', problems: [], voters: [], disks: [disk], disks_may_fail: 2 } as unknown as StatusReport;
@@ -102,4 +104,25 @@ await t.test('the history shows a long transfer as a steady rate, and is bounded
   metrics.stop();
   t.equal(timers.size, 0);
   t.end();
+});
+
+await t.test('backups and replicas have valid, documented metrics that name no directory', async (t) => {
+  const { good, late, running, whole, stuck } = sampleCopies(200_000);
+  const { metrics } = rig(() => Promise.resolve({ ...GOOD, backups: [good, late, running], replicas: [whole, stuck] }));
+  const { text } = await metrics.render();
+  t.has(Object.fromEntries(seriesOf(text)), {
+    'backup_last_good_timestamp_seconds{backup="nas"}': 199_400,
+    'backup_last_good_timestamp_seconds{backup="usb"}': 0,
+    'backup_overdue{backup="nas"}': 0,
+    'backup_overdue{backup="cloud"}': 1,
+    'backup_failed{backup="cloud"}': 1,
+    'backup_progress_ratio{backup="usb"}': 0.25,
+    replicas: 2,
+    replicas_failed: 1,
+    replica_oldest_timestamp_seconds: 192_800,
+  });
+  t.notMatch(text, /copies\/|secret/);
+  t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });
+  const manual = await readFile(shipped('../reference/metrics.md'), 'utf8');
+  t.same([...text.matchAll(/^# TYPE ostraka_((?:backup|replica)\w+)/gm)].filter(([, name = '']) => !manual.includes(`\`${name}\``)), []);
 });

@@ -31,6 +31,7 @@ import { unlockPool } from '../../keys/unlock-pool.js';
 import { beginAction } from '../../shared/audited.js';
 import { command, remoteCommand, noun } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
+import { printCopies } from '../reports.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
@@ -244,7 +245,8 @@ const status = remoteCommand('status', "show a cluster's nodes, leaders and heal
       const answer = remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
       if (answer instanceof OperatingError) return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
       const problems = answer?.problems.map(({ message }) => message) ?? [];
-      return { ...partition, health: answer?.health ?? 'unknown', problems, used_bytes: answer?.used_bytes ?? null };
+      const { health = 'unknown', used_bytes = null, backups = null, replicas = null } = answer ?? {};
+      return { ...partition, health, problems, used_bytes, backups, replicas };
     }),
   );
   print(output, report, partitions);
@@ -254,7 +256,7 @@ const status = remoteCommand('status', "show a cluster's nodes, leaders and heal
   if (check && !healthy) process.exitCode = exitCodes.found.code;
 });
 
-interface PartitionHealth extends PartitionReport {
+interface PartitionHealth extends PartitionReport, Pick<StatusReport, 'backups' | 'replicas'> {
   /** It is `unknown` unless the command runs on a running node and the partition has a leader. */
   readonly health: PoolHealth;
   readonly problems: readonly string[];
@@ -310,6 +312,7 @@ function print(output: Output, report: ClusterReport, partitions: readonly Parti
     return [number, pool, led, preferred, formatSize(used), healthWord(output, health)];
   });
   output.table(['PARTITION', 'POOL', 'LEADER', 'PREFERRED', 'USED', 'HEALTH'], rows, [4]);
+  for (const partition of partitions) printCopies(output, partition, `${partition.pool}, `);
   for (const problem of report.problems) output.paragraph(yellow(problem));
   for (const { pool, problems } of partitions) for (const problem of problems) output.paragraph(yellow(`${pool}: ${problem}`));
 }

@@ -15,7 +15,7 @@ import { remoteCommand } from '../../shared/command.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord, allPools, statusOf } from '../../shared/health.js';
 import type { Output, Labelled } from '../../shared/output.js';
-import { uploadsText, classFields, printClassTable, diskCells, scheduleText, countText } from '../reports.js';
+import { uploadsText, classFields, printClassTable, printCopies, diskCells, scheduleText, countText } from '../reports.js';
 import { formatSize, formatLevel, present, formatSince } from '../../shared/values.js';
 import { describeJob, lastRunText } from '../../shared/watch-job.js';
 
@@ -106,6 +106,7 @@ function print(output: Output, report: StatusReport): void {
       log: `position ${log.position}, durable to ${log.durable_position}, epoch ${log.epoch}`,
       daemon: `process ${report.daemon_pid ?? '?'}`,
     });
+  printCopies(output, report);
   printJobs(output, report.jobs);
   for (const message of messages) output.field('', colours.yellow(message));
   output.line();

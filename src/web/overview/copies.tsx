@@ -1,0 +1,87 @@
+/** The pool's backups, and the replicas that it receives. A pool that has neither shows nothing. */
+import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
+import type { BackupReport, ReplicaReport } from '../../pool/backups/backup-report.js';
+import { formatAgo, formatTime, sentence } from '../ui/format.js';
+import { Badge, Progress, type Tone } from '../ui/indicators.js';
+import { Card } from '../ui/page.js';
+import { Table, type Column } from '../ui/table.js';
+
+function Ago({ seconds }: { readonly seconds: number | null }) {
+  return seconds === null ? <span class="muted">None yet</span> : <span class="nowrap" title={formatTime(seconds)}>{formatAgo(seconds)}</span>;
+}
+
+function lookOf({ overdue, last_failure: failure, last_good: good, running }: BackupReport): [Tone, string] {
+  if (overdue) return ['danger', 'Overdue'];
+  if (running !== null) return ['info', 'Running'];
+  if (failure !== null) return ['warning', 'Failed'];
+  return good === null ? ['neutral', 'Not run yet'] : ['good', 'Succeeded'];
+}
+
+function BackupState({ backup }: { readonly backup: BackupReport }) {
+  const { name, running, last_failure: failure } = backup;
+  const [tone, word] = lookOf(backup);
+  return (
+    <div class="copy-state">
+      <Badge tone={tone} dot>
+        {word}
+      </Badge>
+      {running !== null && <Progress label={`Progress of backup ${name}`} value={running.fraction} />}
+      {running !== null && <p class="muted small">{sentence(progressText(running))}</p>}
+      {failure !== null && <p class="muted small break">{sentence(`The last run failed ${formatAgo(failure.at)}: ${failure.message}`)}</p>}
+    </div>
+  );
+}
+
+const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
+  {
+    header: 'Backup',
+    cell: ({ name, path, target }) => (
+      <>
+        <strong>{name}</strong>
+        <p class="muted small break">
+          {path} to {target}
+        </p>
+      </>
+    ),
+  },
+  { header: 'Runs', cell: ({ every_seconds: every }) => <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span> },
+  { header: 'Last good copy', cell: ({ last_good: good }) => <Ago seconds={good?.at ?? null} /> },
+  { header: 'State', cell: (backup) => <BackupState backup={backup} /> },
+];
+
+function ReplicaState({ replica }: { readonly replica: ReplicaReport }) {
+  const detail = replica.failure ?? transferText(replica);
+  const [tone, word]: [Tone, string] = replica.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
+  return (
+    <div class="copy-state">
+      <Badge tone={tone} dot>
+        {word}
+      </Badge>
+      {detail !== undefined && <p class="muted small break">{sentence(detail)}</p>}
+    </div>
+  );
+}
+
+const REPLICA_COLUMNS: readonly Column<ReplicaReport>[] = [
+  { header: 'Directory', cell: ({ path }) => <strong class="break">{path}</strong> },
+  { header: 'Shows the state of', cell: ({ state_at: at }) => <Ago seconds={at} /> },
+  { header: 'State', cell: (replica) => <ReplicaState replica={replica} /> },
+];
+
+export function Copies({ status: { backups, replicas } }: { readonly status: StatusReport }) {
+  return (
+    <>
+      {backups && backups.length > 0 && (
+        <Card title="Backups" flush>
+          <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} />
+        </Card>
+      )}
+      {replicas && replicas.length > 0 && (
+        <Card title="Replicas" description="These directories are read-only copies from other pools." flush>
+          <Table label="Replicas" columns={REPLICA_COLUMNS} rows={replicas} rowKey={({ path }) => path} />
+        </Card>
+      )}
+    </>
+  );
+}

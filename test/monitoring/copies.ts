@@ -1,0 +1,30 @@
+/** Reports of backups and replicas in each state, for the tests of what shows them. */
+import type { BackupReport, ReplicaReport } from '../../src/pool/backups/backup-report.js';
+
+/** @param now seconds since 1970 */
+export function sampleCopies(now: number): Record<'good' | 'late' | 'running', BackupReport> & Record<'whole' | 'stuck', ReplicaReport> {
+  const copied = (ago: number): BackupReport['last_good'] => ({ at: now - ago, finished_at: now - ago + 5, sent_bytes: 4096, is_full: false });
+  const good: BackupReport = {
+    name: 'nas',
+    target: 'ssh://nas.example/tank/photos',
+    path: '/',
+    every_seconds: 3600,
+    keep: null,
+    limit_bytes_per_second: null,
+    created_at: now - 100_000,
+    last_good: copied(600),
+    last_failure: null,
+    overdue: false,
+    running: null,
+  };
+  const failure = { at: now - 120, code: 'EIO', message: 'cannot read "secret.txt"' };
+  const progress = { step: 'sending', done_bytes: 2 ** 30, total_bytes: 2 ** 32, fraction: 0.25, seconds_left: 180 } as const;
+  const whole: ReplicaReport = { path: '/copies/office', source: null, state_at: now - 300, received_at: now - 290, transfer: null, failure: null };
+  return {
+    good,
+    late: { ...good, name: 'cloud', target: 's3://vault/photos', last_good: copied(10_800), last_failure: failure, overdue: true },
+    running: { ...good, name: 'usb', every_seconds: null, last_good: null, running: progress },
+    whole,
+    stuck: { ...whole, path: '/copies/lab', state_at: now - 7200, transfer: 'applying', failure: 'the pool is full' },
+  };
+}
