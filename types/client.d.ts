@@ -318,6 +318,63 @@ export interface Operations {
           yearly: number;
         } | null;
       } | null;
+      /** This field and the next are null while the pool is closed, and if they cannot be read. */
+      backups?: ReadonlyArray<{
+        name: string;
+        /** An ssh:// or s3:// address. It holds no secret. */
+        target: string;
+        /** The directory that is copied, from the root of the pool. */
+        path: string;
+        /** It is null for a backup that runs only on request. */
+        every_seconds: number | null;
+        /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+        keep: string | null;
+        limit_bytes_per_second: number | null;
+        created_at: number;
+        last_good: {
+          /** The time of the snapshot that was copied. */
+          at: number;
+          finished_at: number;
+          /** What the run sent to the target. */
+          sent_bytes: number;
+          /** False for an incremental copy. */
+          is_full: boolean;
+        } | null;
+        /** It is null unless the last run failed. */
+        last_failure: {
+          at: number;
+          code: string;
+          message: string;
+        } | null;
+        /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+        overdue: boolean;
+        running: {
+          step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+          /** The file data that was transferred or checked. */
+          done_bytes: number;
+          /** It is null until the work has been measured. */
+          total_bytes: number | null;
+          /** The part of this step that is done, from 0 to 1. */
+          fraction: number | null;
+          seconds_left: number | null;
+        } | null;
+      }> | null;
+      replicas?: ReadonlyArray<{
+        /** The read-only directory, from the root of the pool. */
+        path: string;
+        /** The sending pool's id and the path there. */
+        source: {
+          pool: string;
+          path: string;
+        } | null;
+        /** The time of the sender's snapshot that the replica shows. It is null before the first is complete. */
+        state_at: number | null;
+        received_at: number | null;
+        /** `incomplete` is running or can be resumed. */
+        transfer: "incomplete" | "applying" | null;
+        /** Why received changes cannot be applied. The replica shows the old state meanwhile. */
+        failure: string | null;
+      }> | null;
       /** The unfinished multipart uploads. It is absent while the pool is closed. */
       uploads?: {
         count: number;

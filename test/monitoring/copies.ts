@@ -3,7 +3,12 @@ import type { BackupReport, ReplicaReport } from '../../src/pool/backups/backup-
 
 /** @param now seconds since 1970 */
 export function sampleCopies(now: number): Record<'good' | 'late' | 'running', BackupReport> & Record<'whole' | 'stuck', ReplicaReport> {
-  const copied = (ago: number): BackupReport['last_good'] => ({ at: now - ago, finished_at: now - ago + 5, sent_bytes: 4096, is_full: false });
+  const copied = (ago: number): BackupReport['last_good'] => ({
+    at: now - ago,
+    finished_at: now - ago + 5,
+    sent_bytes: 4096,
+    is_full: false,
+  });
   const good: BackupReport = {
     name: 'nas',
     target: 'ssh://nas.example/tank/photos',
@@ -19,7 +24,14 @@ export function sampleCopies(now: number): Record<'good' | 'late' | 'running', B
   };
   const failure = { at: now - 120, code: 'EIO', message: 'cannot read "secret.txt"' };
   const progress = { step: 'sending', done_bytes: 2 ** 30, total_bytes: 2 ** 32, fraction: 0.25, seconds_left: 180 } as const;
-  const whole: ReplicaReport = { path: '/copies/office', source: null, state_at: now - 300, received_at: now - 290, transfer: null, failure: null };
+  const whole: ReplicaReport = {
+    path: '/copies/office',
+    source: null,
+    state_at: now - 300,
+    received_at: now - 290,
+    transfer: null,
+    failure: null,
+  };
   return {
     good,
     late: { ...good, name: 'cloud', target: 's3://vault/photos', last_good: copied(10_800), last_failure: failure, overdue: true },

@@ -247,7 +247,10 @@ export const statusReportSchema = v.object({
   console: about('Null unless the console is enabled.', v.nullish(consoleReportSchema)),
   snapshots: about('Null while the pool is closed.', v.nullish(snapshotsStatusSchema)),
   /** A backup that fails does not affect the pool's health, because the pool has lost nothing. */
-  backups: about('This field and the next are null while the pool is closed, and if they cannot be read.', v.nullish(v.array(backupReportSchema))),
+  backups: about(
+    'This field and the next are null while the pool is closed, and if they cannot be read.',
+    v.nullish(v.array(backupReportSchema)),
+  ),
   replicas: v.nullish(v.array(replicaReportSchema)),
   uploads: about('The unfinished multipart uploads. It is absent while the pool is closed.', v.optional(uploadsSummarySchema)),
   audit: about('The count begins when the daemon starts. Null while the pool is closed.', v.nullish(v.object({ dropped_lines: count }))),

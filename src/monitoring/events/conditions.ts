@@ -131,7 +131,8 @@ function addCopies(found: Conditions, status: StatusReport, state: EventState, n
     const { name, overdue, last_failure: failure } = backup;
     const cause = failure === null ? '' : withoutNames(status, failure.message).replace(/\.?$/, '.');
     // A pool that has just been opened gets the time to make a copy, and a failed run to be retried.
-    const warn = (kind: string, message: string): unknown => found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+    const warn = (kind: string, message: string): unknown =>
+      found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
     if (overdue) warn(BACKUP_OVERDUE, overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
     if (failure !== null) warn(BACKUP_FAILED, `Backup "${name}" has failed: ${cause}`);
   }
@@ -160,7 +161,10 @@ export function endingOf(key: string, trouble: EventState['troubles'][string], s
   const [topic, id] = key.split(':');
   if (topic === BACKUP_OVERDUE || topic === BACKUP_FAILED) {
     const outcome = topic === BACKUP_OVERDUE ? 'is no longer overdue' : 'has made a good copy again';
-    return { kind: 'resolved', message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.` };
+    return {
+      kind: 'resolved',
+      message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.`,
+    };
   }
   const disk = status.disks.find((each) => each.id === id);
   const health = `The pool's health is ${status.health}.`;

@@ -83,7 +83,11 @@ function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
 
 function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   const perBackup = (name: string, help: string, value: (backup: BackupReport) => Series[1]): void =>
-    scrape.gauge(`backup_${name}`, help, backups?.map((each): Series => [{ backup: each.name }, value(each)]));
+    scrape.gauge(
+      `backup_${name}`,
+      help,
+      backups?.map((each): Series => [{ backup: each.name }, value(each)]),
+    );
   scrape.gauge('backups', 'The number of backups that are defined.', backups?.length);
   perBackup('last_good_timestamp_seconds', 'The time of the state in the last good copy, or 0.', (each) => each.last_good?.at ?? 0);
   perBackup('last_sent_bytes', 'What the last good run has sent.', (each) => each.last_good?.sent_bytes);
@@ -95,7 +99,11 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   // The path of a replica is the name of a file, so it cannot be a label.
   const oldest = replicas?.length ? Math.min(...replicas.map((each) => each.state_at ?? 0)) : undefined;
   scrape.gauge('replicas', 'The number of directories that are replicas.', replicas?.length);
-  scrape.gauge('replicas_failed', 'The replicas whose changes cannot be applied.', replicas?.filter((each) => each.failure !== null).length);
+  scrape.gauge(
+    'replicas_failed',
+    'The replicas whose changes cannot be applied.',
+    replicas?.filter((each) => each.failure !== null).length,
+  );
   scrape.gauge('replica_oldest_timestamp_seconds', 'The time of the oldest state that a replica shows, or 0.', oldest);
 }
 

@@ -155,7 +155,9 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
 }
 
 /** If the backups cannot be read, that must neither hide the rest of the status nor go unnoticed (I8). */
-async function copiesAndTroubles(options: ReportOptions): Promise<{ copies?: CopiesReport | undefined; troubles: StatusReport['troubles'] }> {
+async function copiesAndTroubles(
+  options: ReportOptions,
+): Promise<{ copies?: CopiesReport | undefined; troubles: StatusReport['troubles'] }> {
   const copies = await options.copies?.reports().catch(asOperatingError);
   if (!(copies instanceof OperatingError)) return { copies, troubles: troublesOf(options) };
   return { troubles: [...troublesOf(options), { service: 'reading the backups', code: copies.code, message: copies.message }] };

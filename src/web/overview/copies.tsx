@@ -8,7 +8,13 @@ import { Card } from '../ui/page.js';
 import { Table, type Column } from '../ui/table.js';
 
 function Ago({ seconds }: { readonly seconds: number | null }) {
-  return seconds === null ? <span class="muted">None yet</span> : <span class="nowrap" title={formatTime(seconds)}>{formatAgo(seconds)}</span>;
+  return seconds === null ? (
+    <span class="muted">None yet</span>
+  ) : (
+    <span class="nowrap" title={formatTime(seconds)}>
+      {formatAgo(seconds)}
+    </span>
+  );
 }
 
 function lookOf({ overdue, last_failure: failure, last_good: good, running }: BackupReport): [Tone, string] {
@@ -45,14 +51,18 @@ const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
       </>
     ),
   },
-  { header: 'Runs', cell: ({ every_seconds: every }) => <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span> },
+  {
+    header: 'Runs',
+    cell: ({ every_seconds: every }) => <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span>,
+  },
   { header: 'Last good copy', cell: ({ last_good: good }) => <Ago seconds={good?.at ?? null} /> },
   { header: 'State', cell: (backup) => <BackupState backup={backup} /> },
 ];
 
 function ReplicaState({ replica }: { readonly replica: ReplicaReport }) {
   const detail = replica.failure ?? transferText(replica);
-  const [tone, word]: [Tone, string] = replica.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
+  const [tone, word]: [Tone, string] =
+    replica.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
   return (
     <div class="copy-state">
       <Badge tone={tone} dot>

@@ -124,5 +124,8 @@ await t.test('backups and replicas have valid, documented metrics that name no d
   t.notMatch(text, /copies\/|secret/);
   t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });
   const manual = await readFile(shipped('../reference/metrics.md'), 'utf8');
-  t.same([...text.matchAll(/^# TYPE ostraka_((?:backup|replica)\w+)/gm)].filter(([, name = '']) => !manual.includes(`\`${name}\``)), []);
+  t.same(
+    [...text.matchAll(/^# TYPE ostraka_((?:backup|replica)\w+)/gm)].filter(([, name = '']) => !manual.includes(`\`${name}\``)),
+    [],
+  );
 });
