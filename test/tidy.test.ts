@@ -43,7 +43,7 @@ const bans: readonly Ban[] = [
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
   { what: 'console', pattern: /(?<![\w./'"`-]|the )console\.\w+\(/, allowed: [] },
   {
-    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed question or copy an export.
+    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed question or copy binary data.
     what: 'a standard stream',
     pattern: /\bprocess\.std(out|err)\b(?!\.(isTTY|writable)\b)/,
     allowed: [
@@ -52,6 +52,7 @@ const bans: readonly Ban[] = [
       'src/cli/main.ts',
       'src/cli/program.ts',
       'src/cli/commands/maintenance/index-command.ts',
+      'src/cli/commands/backups/streams.ts',
     ],
   },
   { what: 'debugger', pattern: /^\s*debugger\b/, allowed: [] },

@@ -1651,6 +1651,549 @@ export interface Operations {
       failure: string | null;
     };
   };
+  /** List the backups and the replicas. */
+  'backup-list': {
+    request: Record<string, never>;
+    answer: {
+      backups: ReadonlyArray<{
+        name: string;
+        /** An ssh:// or s3:// address. It holds no secret. */
+        target: string;
+        /** The directory that is copied, from the root of the pool. */
+        path: string;
+        /** It is null for a backup that runs only on request. */
+        every_seconds: number | null;
+        /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+        keep: string | null;
+        limit_bytes_per_second: number | null;
+        created_at: number;
+        last_good: {
+          /** The time of the snapshot that was copied. */
+          at: number;
+          finished_at: number;
+          /** What the run sent to the target. */
+          sent_bytes: number;
+          /** False for an incremental copy. */
+          is_full: boolean;
+        } | null;
+        /** It is null unless the last run failed. */
+        last_failure: {
+          at: number;
+          code: string;
+          message: string;
+        } | null;
+        /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+        overdue: boolean;
+        running: {
+          step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+          /** The file data that was transferred or checked. */
+          done_bytes: number;
+          /** It is null until the work has been measured. */
+          total_bytes: number | null;
+          /** The part of this step that is done, from 0 to 1. */
+          fraction: number | null;
+          seconds_left: number | null;
+        } | null;
+      }>;
+      replicas: ReadonlyArray<{
+        /** The read-only directory, from the root of the pool. */
+        path: string;
+        /** The sending pool's id and the path there. */
+        source: {
+          pool: string;
+          path: string;
+        } | null;
+        /** The time of the sender's snapshot that the replica shows. It is null before the first is complete. */
+        state_at: number | null;
+        received_at: number | null;
+        /** `incomplete` is running or can be resumed. */
+        transfer: "incomplete" | "applying" | null;
+        /** Why received changes cannot be applied. The replica shows the old state meanwhile. */
+        failure: string | null;
+      }>;
+    };
+  };
+  /** Read the header of a store, from which the command derives the store's key. */
+  'backup-header': {
+    request: {
+      /** ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
+      address: string;
+      /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
+      credentials?: {
+        accessKeyId: string;
+        secretAccessKey: string;
+        sessionToken?: string;
+      };
+    };
+    answer: {
+      /** It is null if the prefix is empty. */
+      header: {
+        format: "ostraka-backup";
+        version: number;
+        id: string;
+        keyCheck: string;
+        slots: ReadonlyArray<{
+          number: number;
+          kind: "passphrase" | "key-file" | "recovery";
+          created: string;
+          argon2id?: {
+            memoryKiB: number;
+            passes: number;
+            lanes: number;
+          };
+          salt: string;
+          wrapped: string;
+        }>;
+      } | null;
+    };
+  };
+  /** Define a backup, once its target has answered. */
+  'backup-add': {
+    request: {
+      name: string;
+      /** ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
+      address: string;
+      /** What opens a store. The command derives it from the header and the key of the backup. */
+      key?: {
+        store: string;
+        master?: string;
+      };
+      /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
+      credentials?: {
+        accessKeyId: string;
+        secretAccessKey: string;
+        sessionToken?: string;
+      };
+      /** In bytes for each second. */
+      limit?: number;
+      /** Creates the store with this header. */
+      header?: {
+        format: "ostraka-backup";
+        version: number;
+        id: string;
+        keyCheck: string;
+        slots: ReadonlyArray<{
+          number: number;
+          kind: "passphrase" | "key-file" | "recovery";
+          created: string;
+          argon2id?: {
+            memoryKiB: number;
+            passes: number;
+            lanes: number;
+          };
+          salt: string;
+          wrapped: string;
+        }>;
+      };
+      /** A path from the root of the pool. The default is "/". */
+      path?: string;
+      /** In seconds. Without it, the backup runs only on request. */
+      every?: number;
+      /** Without it, nothing expires. */
+      keep?: {
+        /** The default is 0. */
+        hourly?: number;
+        /** The default is 0. */
+        daily?: number;
+        /** The default is 0. */
+        weekly?: number;
+        /** The default is 0. */
+        monthly?: number;
+        /** The default is 0. */
+        yearly?: number;
+      };
+      /** Users, keys and policies are copied too. The default is false. */
+      accounts?: boolean;
+      /** `keep` also applies to the points that other pools have written to the store. The default is false. */
+      expireOthers?: boolean;
+      /** The default is false. */
+      replace?: boolean;
+    };
+    answer: {
+      name: string;
+      /** An ssh:// or s3:// address. It holds no secret. */
+      target: string;
+      /** The directory that is copied, from the root of the pool. */
+      path: string;
+      /** It is null for a backup that runs only on request. */
+      every_seconds: number | null;
+      /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+      keep: string | null;
+      limit_bytes_per_second: number | null;
+      created_at: number;
+      last_good: {
+        /** The time of the snapshot that was copied. */
+        at: number;
+        finished_at: number;
+        /** What the run sent to the target. */
+        sent_bytes: number;
+        /** False for an incremental copy. */
+        is_full: boolean;
+      } | null;
+      /** It is null unless the last run failed. */
+      last_failure: {
+        at: number;
+        code: string;
+        message: string;
+      } | null;
+      /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+      overdue: boolean;
+      running: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+      } | null;
+    };
+  };
+  /** Remove a backup and its snapshots, and leave its target as it is. */
+  'backup-remove': {
+    request: {
+      name: string;
+      /** The default is false. */
+      keepSnapshots?: boolean;
+    };
+    answer: {
+      name: string;
+      /** Those that were kept, or cannot be deleted now. */
+      snapshots_left: ReadonlyArray<string>;
+    };
+  };
+  /** List the points in time at a backup's target, oldest first. */
+  'backup-points': {
+    request: {
+      name: string;
+      /** The number of points to skip. The default is 0. */
+      from?: number;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        /** Its number in a store, or the name of its snapshot in the other machine's pool. */
+        point: string;
+        /** The id of the state of the tree, which is the same wherever that is kept. */
+        state: string;
+        /** The time of the sender's snapshot. */
+        at: number;
+        /** The sum of the sizes of the files. Only a store knows this and the next two. */
+        bytes: number | null;
+        added_bytes: number | null;
+        files: number | null;
+      }>;
+      /** The `from` of the next page. */
+      next: number | null;
+    };
+  };
+  /** Run a backup now. */
+  'backup-run': {
+    request: {
+      name: string;
+      /** The other pool's directory loses its own changes, which a snapshot keeps. The default is false. */
+      force?: boolean;
+    };
+    answer: {
+      progress: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+      };
+      done: boolean;
+      /** It is null until the work is done, and then has the field of its kind. */
+      outcome: {
+        sent?: {
+          snapshot: string;
+          since: string | null;
+          path: string;
+          sent_bytes: number;
+        };
+        received?: {
+          into: string;
+          /** The snapshot of this pool that holds the new state. */
+          snapshot: string;
+          /** The time of the sender's snapshot. */
+          state_at: number;
+          is_full: boolean;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        ran?: {
+          snapshot: string;
+          at: number;
+          sent_bytes: number;
+          is_full: boolean;
+          /** The run has first completed an interrupted transfer. */
+          resumed: boolean;
+          expired_points: number;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        checked?: {
+          /** The number of points that were checked. */
+          points: number;
+          read_bytes: number;
+          /** It is empty if they all restore. */
+          problems: ReadonlyArray<string>;
+        };
+        served?: {
+          /** The snapshots that hold the new states. */
+          received: ReadonlyArray<string>;
+          expired_points: number;
+          downloads: number;
+        };
+      } | null;
+    };
+  };
+  /** Read a backup's copy, to prove that it restores. */
+  'backup-check': {
+    request: {
+      name: string;
+      /** Checks only the newest point. The default is false. */
+      latest?: boolean;
+      /** Reads no file data from a store. The default is false. */
+      quick?: boolean;
+    };
+    answer: {
+      progress: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+      };
+      done: boolean;
+      /** It is null until the work is done, and then has the field of its kind. */
+      outcome: {
+        sent?: {
+          snapshot: string;
+          since: string | null;
+          path: string;
+          sent_bytes: number;
+        };
+        received?: {
+          into: string;
+          /** The snapshot of this pool that holds the new state. */
+          snapshot: string;
+          /** The time of the sender's snapshot. */
+          state_at: number;
+          is_full: boolean;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        ran?: {
+          snapshot: string;
+          at: number;
+          sent_bytes: number;
+          is_full: boolean;
+          /** The run has first completed an interrupted transfer. */
+          resumed: boolean;
+          expired_points: number;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        checked?: {
+          /** The number of points that were checked. */
+          points: number;
+          read_bytes: number;
+          /** It is empty if they all restore. */
+          problems: ReadonlyArray<string>;
+        };
+        served?: {
+          /** The snapshots that hold the new states. */
+          received: ReadonlyArray<string>;
+          expired_points: number;
+          downloads: number;
+        };
+      } | null;
+    };
+  };
+  /** Restore a point in time into a new directory. */
+  'backup-restore': {
+    request: {
+      /** A backup of this pool, in place of `address`, `key` and `credentials`. */
+      name?: string;
+      /** ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
+      address?: string;
+      /** What opens a store. The command derives it from the header and the key of the backup. */
+      key?: {
+        store: string;
+        master?: string;
+      };
+      /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
+      credentials?: {
+        accessKeyId: string;
+        secretAccessKey: string;
+        sessionToken?: string;
+      };
+      /** In bytes for each second. */
+      limit?: number;
+      /** A path from the root of the pool. */
+      into: string;
+      /** The default is false. */
+      accounts?: boolean;
+      /** A directory or a file, from the top of the tree that was copied. The default is "/". */
+      path?: string;
+      /** Seconds since 1970. The default is the newest point. */
+      at?: number;
+      /** A point as `backup-points` names it. */
+      point?: string;
+    };
+    answer: {
+      progress: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+      };
+      done: boolean;
+      /** It is null until the work is done, and then has the field of its kind. */
+      outcome: {
+        sent?: {
+          snapshot: string;
+          since: string | null;
+          path: string;
+          sent_bytes: number;
+        };
+        received?: {
+          into: string;
+          /** The snapshot of this pool that holds the new state. */
+          snapshot: string;
+          /** The time of the sender's snapshot. */
+          state_at: number;
+          is_full: boolean;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        ran?: {
+          snapshot: string;
+          at: number;
+          sent_bytes: number;
+          is_full: boolean;
+          /** The run has first completed an interrupted transfer. */
+          resumed: boolean;
+          expired_points: number;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        checked?: {
+          /** The number of points that were checked. */
+          points: number;
+          read_bytes: number;
+          /** It is empty if they all restore. */
+          problems: ReadonlyArray<string>;
+        };
+        served?: {
+          /** The snapshots that hold the new states. */
+          received: ReadonlyArray<string>;
+          expired_points: number;
+          downloads: number;
+        };
+      } | null;
+    };
+  };
+  /** Fetch the progress or the outcome of a run, a check or a restore. */
+  'backup-more': {
+    request: Record<string, never>;
+    answer: {
+      progress: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+      };
+      done: boolean;
+      /** It is null until the work is done, and then has the field of its kind. */
+      outcome: {
+        sent?: {
+          snapshot: string;
+          since: string | null;
+          path: string;
+          sent_bytes: number;
+        };
+        received?: {
+          into: string;
+          /** The snapshot of this pool that holds the new state. */
+          snapshot: string;
+          /** The time of the sender's snapshot. */
+          state_at: number;
+          is_full: boolean;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        ran?: {
+          snapshot: string;
+          at: number;
+          sent_bytes: number;
+          is_full: boolean;
+          /** The run has first completed an interrupted transfer. */
+          resumed: boolean;
+          expired_points: number;
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        checked?: {
+          /** The number of points that were checked. */
+          points: number;
+          read_bytes: number;
+          /** It is empty if they all restore. */
+          problems: ReadonlyArray<string>;
+        };
+        served?: {
+          /** The snapshots that hold the new states. */
+          received: ReadonlyArray<string>;
+          expired_points: number;
+          downloads: number;
+        };
+      } | null;
+    };
+  };
+  /** Make a replica writable. */
+  'backup-promote': {
+    request: {
+      /** A path from the root of the pool. */
+      path: string;
+    };
+    answer: Record<string, never>;
+  };
+  /** Discard a directory's interrupted transfer. */
+  'receive-abort': {
+    request: {
+      /** A path from the root of the pool. */
+      into: string;
+    };
+    answer: {
+      /** False if there was none. */
+      aborted: boolean;
+    };
+  };
+  /** Return the token with which a sender resumes a directory's interrupted transfer. */
+  'receive-token': {
+    request: {
+      /** A path from the root of the pool. */
+      into: string;
+    };
+    answer: {
+      resume: string | null;
+    };
+  };
   /** Create an S3 user. */
   'user-create': {
     request: {

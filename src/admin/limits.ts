@@ -29,3 +29,6 @@ export const TOKENS_BYTES_MAX = 48 * 1024;
 
 /** The most items that the HTTP API gathers from the steps of one request. They take a few MiB. */
 export const GATHERED_ITEMS_MAX = 10_000;
+
+/** The lowest limit for a backup, in bytes for each second. A slower transfer would look like a dead link. */
+export const RATE_LIMIT_MIN = 4096;

@@ -9,6 +9,7 @@ import { roleOperations } from './accounts/roles.js';
 import { userOperations } from './accounts/users.js';
 import type { Operation, Parsed } from './api/operation.js';
 import { OperationTable } from './api/table.js';
+import { backupOperations } from './backups/operations.js';
 import { bucketOperations } from './buckets/operations.js';
 import { classOperations } from './classes/operations.js';
 import { diskOperations } from './disks/operations.js';
@@ -37,6 +38,7 @@ const ALL = [
   ...lockOperations,
   whereOperation,
   ...snapshotOperations,
+  ...backupOperations,
   ...userOperations,
   ...groupOperations,
   ...roleOperations,

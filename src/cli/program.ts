@@ -27,6 +27,11 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     where: ['show which disks a file is on', async () => (await import('./commands/pools/where.js')).where],
     sync: ['wait until everything written is durable', async () => (await import('./commands/pools/sync.js')).sync],
   },
+  'Copies:': {
+    backup: ['keep a copy on another machine or in S3', async () => (await import('./commands/backups/backup.js')).backup],
+    send: ['write a snapshot as a stream', async () => (await import('./commands/backups/streams.js')).send],
+    receive: ['apply a stream to a read-only copy', async () => (await import('./commands/backups/streams.js')).receive],
+  },
   'Disks:': {
     disk: ['list, add, replace and remove disks', async () => (await import('./commands/maintenance/disk.js')).disk],
     scrub: ['verify everything, and repair any damage', async () => (await import('./commands/maintenance/jobs.js')).scrub],

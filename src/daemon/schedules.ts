@@ -4,6 +4,7 @@ import { systemClock, systemRandom } from '../base/async/clock.js';
 import type { Log } from '../base/log.js';
 import type { AuditLog } from '../monitoring/audit/audit-log.js';
 import { BackupService } from '../pool/backups/backup-service.js';
+import { sentBases } from '../pool/backups/sent-bases.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import type { Pool } from '../pool/pool.js';
@@ -16,7 +17,13 @@ export function createSchedules(pool: Pool, audit: AuditLog, log: Log): Schedule
   const uploadExpiryDays = (): number => (pool.undecided ? 0 : pool.settings.uploadExpiryDays);
   return {
     lifecycle: new LifecycleService({ ...parts, store: objects, activity, record: audit.recordLifecycle.bind(audit), uploadExpiryDays }),
-    scheduler: new SnapshotScheduler({ ...parts, index: pool.index, store: snapshots, keepsAll: pool.undecided }),
+    scheduler: new SnapshotScheduler({
+      ...parts,
+      index: pool.index,
+      store: snapshots,
+      keepsAll: pool.undecided,
+      bases: () => sentBases(pool.index),
+    }),
     backups: new BackupService(parts),
   };
 }

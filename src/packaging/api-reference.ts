@@ -1,6 +1,7 @@
 /** Describes the table of operations in TypeScript's notation: as a page of the manual, and as the types of the exported client. */
 import * as v from 'valibot';
 import { accessText, jsonSchemaOf, queryTypes } from '../admin/http/openapi.js';
+import { isOverHttp } from '../admin/api/operation.js';
 import { operations } from '../admin/operations.js';
 import { API_PATH } from '../frontend/console/api/messages.js';
 
@@ -31,8 +32,11 @@ export function apiPage(): string[] {
   return [
     '# The admin API',
     "[The guide](../../guides/api.md) explains tokens, errors and long work. The types are in TypeScript's notation.",
-    operations.all.map(({ name, summary }) => `- [\`${name}\`](#${name}): ${summary}`).join('\n'),
-    ...operations.all.flatMap((operation) => {
+    operations.all
+      .filter(isOverHttp)
+      .map(({ name, summary }) => `- [\`${name}\`](#${name}): ${summary}`)
+      .join('\n'),
+    ...operations.all.filter(isOverHttp).flatMap((operation) => {
       const { name, summary, request, answer, steps } = operation;
       const stepText = steps === undefined || steps.verb === name ? '' : `Its later steps are [\`${steps.verb}\`](#${steps.verb}).`;
       return [
@@ -47,7 +51,7 @@ export function apiPage(): string[] {
 
 /** The result imports nothing, so that a program can use it without this package's sources and development dependencies. */
 export function clientDeclarations(): string {
-  const entries = operations.all.map(({ name, summary, request, answer, closesServers }) => {
+  const entries = operations.all.filter(isOverHttp).map(({ name, summary, request, answer, closesServers }) => {
     const answerType = typeOf(jsonSchemaOf(answer), '    ').replace(/( \| null)?$/, closesServers === true ? ' | null' : '$&');
     return `${comment(`${summary}.`, '  ')}  '${name}': {\n    request: ${requestOf(request, '    ')};\n    answer: ${answerType};\n  };\n`;
   });

@@ -8,14 +8,18 @@ export type AnyRequest = Fields & { readonly verb: string };
 
 /**
  * Who may call an operation besides the control socket. A stolen session or token must not be able to run a program, or to change who can
- * reach or unlock the pool. A token may therefore call a `named` operation only if its scope has that very name.
+ * reach or unlock the pool. A token may therefore call a `named` operation only if its scope has that very name. A
+ * `socket` operation carries raw bytes, which only the control socket can.
  */
 export const ACCESS = {
   console: { console: true, named: false },
   token: { console: false, named: false },
   'console-or-named': { console: true, named: true },
   named: { console: false, named: true },
+  socket: { console: false, named: true },
 } as const;
+
+export const isOverHttp = ({ access }: { readonly access: keyof typeof ACCESS }): boolean => access !== 'socket';
 
 /** The partitions of a cluster that answer an operation. Without a route, the partition that was asked does. */
 type Route<Request, Answer> =

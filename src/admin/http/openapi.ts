@@ -3,8 +3,9 @@ import { toJsonSchema, type JsonSchema } from '@valibot/to-json-schema';
 import * as v from 'valibot';
 import { API_PATH } from '../../frontend/console/api/messages.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { uuid } from '../../base/data/schemas.js';
 import { errorSchema } from '../../process/error-message.js';
-import { type Operation, ACCESS } from '../api/operation.js';
+import { type Operation, ACCESS, isOverHttp } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
 
@@ -14,7 +15,11 @@ const SCALARS: readonly unknown[] = ['string', 'integer', 'number', 'boolean'];
 const FORMATS: Readonly<Partial<Record<string, string>>> = { integer: 'int64', number: 'double' };
 
 export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
-  const converted = toJsonSchema(schema, { target: 'draft-2020-12', ignoreActions: ['check'] });
+  const converted = toJsonSchema(schema, {
+    target: 'draft-2020-12',
+    ignoreActions: ['check'],
+    overrideSchema: ({ valibotSchema }) => (valibotSchema === uuid ? { type: 'string', pattern: '^[0-9a-f]{32}$' } : undefined),
+  });
   return JSON.parse(JSON.stringify(converted), (name, value: unknown) => {
     const { type, prefixItems, ...rest } = fieldsOf(value);
     // Few generators know tuples. The items of each of ours have one type.
@@ -50,7 +55,7 @@ const header = (name: string, description: string): object => ({ name, in: 'head
 
 export function openApiDocument({ all }: OperationTable, version: string): object {
   const schemas: Record<string, JsonSchema> = { Failure: jsonSchemaOf(v.object({ error: errorSchema })) };
-  const paths = all.map((operation) => {
+  const paths = all.filter(isOverHttp).map((operation) => {
     const { name, summary, steps, closesServers } = operation;
     const title = camelCase(`-${name}`);
     const request = jsonSchemaOf(v.strictObject(operation.request));

@@ -8,10 +8,12 @@ import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../config/folders.js';
 import { ownCaller, type Caller } from '../../monitoring/audit/caller.js';
+import { fieldsOf } from '../../monitoring/audit/filter.js';
 import { errorSchema, errorFrom } from '../../process/error-message.js';
 import type { AnyRequest } from '../api/operation.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 import type { ControlRequest, AnswerOf, Client } from '../operations.js';
+import { joinPayload, splitPayload } from './payload.js';
 
 /** A responsive daemon answers `stop-progress` at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
@@ -82,16 +84,18 @@ export class ControlClient implements Client {
   }
 
   async #receive(): Promise<never> {
-    for (;;) this.#answered(await this.#messages.readLine());
+    for (;;) await this.#answered(await this.#messages.readLine());
   }
 
-  #answered(line: string): void {
+  async #answered(line: string): Promise<void> {
+    if (this.#waiting.length === 0) return;
+    const { success, output } = v.safeParse(answerSchema, JSON.parse(line));
+    // The request waits until its payload has arrived, so that it learns of a daemon that exits meanwhile.
+    const ok = success && 'ok' in output ? await joinPayload(output.ok, this.#messages) : undefined;
     const waiting = this.#waiting.shift();
-    if (waiting === undefined) return;
-    const answer = v.safeParse(answerSchema, JSON.parse(line));
-    if (!answer.success) waiting.reject(new OperatingError('EPROTO', 'the daemon sent an invalid answer'));
-    else if ('error' in answer.output) waiting.reject(errorFrom(answer.output.error));
-    else waiting.resolve(answer.output.ok);
+    if (!success) waiting?.reject(new OperatingError('EPROTO', 'the daemon sent an invalid answer'));
+    else if ('error' in output) waiting?.reject(errorFrom(output.error));
+    else waiting?.resolve(ok);
   }
 
   #fail(error: OperatingError): void {
@@ -123,7 +127,8 @@ export class ControlClient implements Client {
         return;
       }
       this.#waiting.push({ resolve, reject });
-      void this.#messages.writeLine(message);
+      const [line, ...payload] = splitPayload(message);
+      void this.#messages.writeLine(fieldsOf(line), ...payload);
     });
   }
 

@@ -18,6 +18,7 @@ import type { Origin } from '../api/host.js';
 import type { Operation, Call, Asked } from '../api/operation.js';
 import type { OperationTable, Listed } from '../api/table.js';
 import { CONTROL_LINE_BYTES_MAX, CONTROL_CONNECTIONS_MAX } from '../limits.js';
+import { joinPayload, splitPayload } from './payload.js';
 
 /** How long a closing server waits for the requests in progress. */
 const LAST_ANSWERS_MS = 1000;
@@ -119,15 +120,19 @@ export class ControlServer {
   /** Serves one request at a time; what arrives meanwhile waits in the kernel's buffer. */
   async #answerAll(socket: Socket, peer: Peer): Promise<never> {
     for (const messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX); ;) {
-      const answered = this.#answer(await messages.readLine(), peer).then((answer) => messages.writeLine(answer));
+      const answered = this.#answer(await messages.readLine(), messages, peer).then((answer) => {
+        if ('error' in answer) return messages.writeLine(answer);
+        const [ok, ...payload] = splitPayload(answer.ok);
+        return messages.writeLine({ ok }, ...payload);
+      });
       this.#answering.add(answered);
       await answered.finally(() => this.#answering.delete(answered));
     }
   }
 
-  async #answer(line: string, peer: Peer): Promise<{ ok: unknown } | { error: ErrorMessage }> {
+  async #answer(line: string, messages: MessageStream, peer: Peer): Promise<{ ok: unknown } | { error: ErrorMessage }> {
     try {
-      const message: unknown = JSON.parse(line, refuseNul);
+      const message = await joinPayload(JSON.parse(line, refuseNul), messages);
       const caller = v.safeParse(callerSchema, message);
       if (caller.success) {
         peer.caller = caller.output;

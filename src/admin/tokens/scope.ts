@@ -1,6 +1,6 @@
 /** Decides which requests a token may send. */
 import { OperatingError } from '../../base/errors.js';
-import { ACCESS, type Operation, isChange, type Asked } from '../api/operation.js';
+import { ACCESS, type Operation, isChange, isOverHttp, type Asked } from '../api/operation.js';
 import { nameOf } from '../api/page.js';
 import type { OperationTable } from '../api/table.js';
 import type { Token } from './token-store.js';
@@ -13,7 +13,7 @@ const matches = (pattern: string, name: string): boolean =>
 /** Returns the names that a scope may have, each with whether a pattern can stand for it. */
 export function scopeNames({ all }: OperationTable): ReadonlyMap<string, boolean> {
   const extra = all.flatMap(({ extraScope }) => (extraScope === undefined ? [] : [[extraScope.name, false] as const]));
-  return new Map([...all.map(({ name, access }) => [name, !ACCESS[access].named] as const), ...extra]);
+  return new Map([...all.filter(isOverHttp).map(({ name, access }) => [name, !ACCESS[access].named] as const), ...extra]);
 }
 
 /** A typing error would otherwise show only when the token is refused. @throws OperatingError EINVAL */
@@ -28,6 +28,7 @@ export function checkScope(scope: readonly string[], names: ReturnType<typeof sc
 /** Returns why the token may not call the operation at all, or undefined if it may. */
 export function scopeRefusal({ scope, read_only }: Token, operation: Operation, { all }: OperationTable): string | undefined {
   const { name, access, changes, discloses } = operation;
+  if (!isOverHttp(operation)) return `the operation "${name}" works only on the pool's own machine`;
   if (read_only && (changes === true || discloses === true)) return READ_ONLY;
   if (ACCESS[access].named) return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
   // A token that may begin long work may take its later steps.

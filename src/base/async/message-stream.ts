@@ -74,7 +74,7 @@ export class MessageStream {
     });
   }
 
-  protected async readBytes(bytes: number): Promise<Buffer> {
+  async readBytes(bytes: number): Promise<Buffer> {
     this.#checkLength(bytes);
     const pieces: Buffer[] = [];
     for (let left = bytes; left > 0; left -= pieces.at(-1)?.length ?? 0) pieces.push(await this.peek().then(() => this.#take(left)));

@@ -79,6 +79,9 @@ export const BACKUP_PREFIX = 'backup/';
 export const backupKey = (name: string): Buffer => settingKey(BACKUP_PREFIX + name);
 export const backupRange = (limit: number): Range => keyOf(TABLES.setting).restText(BACKUP_PREFIX).range(limit);
 
+/** This row holds the snapshots that were sent last as streams. */
+export const sentBasesKey = (): Buffer => settingKey('.sent-bases');
+
 /** This row holds the fingerprints of the accounts that other pools have sent. */
 export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts');
 

@@ -1,23 +1,245 @@
-/** Reports the backups and replicas of a pool. */
-import type { Clock } from '../../base/async/clock.js';
-import type { Pool } from '../pool.js';
-import type { CopiesReport, CopiesReporter } from './backup-report.js';
-import { Definitions } from './definitions.js';
+/**
+ * Keeps the backups of a pool and runs them by their schedules. All work on copies passes through `perform`, so that the daemon can end it.
+ * One piece of work at a time has a backup to itself: a run, a check, or a change of its definition.
+ */
+import type { Cancel } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { cancelled } from '../../replication/pump.js';
+import type { StoreHeader } from '../../replication/store/api.js';
+import { BACKUPS_MAX } from '../limits.js';
+import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report.js';
+import { BackupRun, dropOwnSnapshots } from './backup-run.js';
+import { type Backup, checkBackupName, Definitions, noSuchBackup, type TargetAccess } from './definitions.js';
+import { Meter } from './meter.js';
+import { targetsOverlap, withTarget } from './open-target.js';
 import { backupReport, replicaReport } from './reports.js';
+import type { CheckResult, RunResult } from './results.js';
+import { Site, type SiteOptions, type Work } from './site.js';
+import type { Target } from './target.js';
+
+/** The clock is polled, because a timer would miss its jumps and a suspended machine. */
+const POLL_MS = 5000;
+/** The pause after a failed run begins with the first of these, and doubles up to the second. */
+const [RETRY_MS, RETRY_MS_MAX] = [15_000, 900_000];
+/** Each run holds some dozens of MiB. With two, a slow target does not hold up all the others. */
+const SCHEDULED_RUNS_MAX = 2;
+/** A stored failure is cut to this length. */
+const MESSAGE_CHARACTERS_MAX = 2000;
+
+export type Settings = Pick<Backup, 'name' | 'target' | 'path' | 'everySeconds' | 'keep' | 'limit' | 'accounts' | 'expiresOthers'>;
+
+interface Performance extends Work {
+  readonly abort: AbortController;
+}
+
+/** A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour. */
+function isDue({ everySeconds, lastGood, lastFailure }: Backup, nowSeconds: number): boolean {
+  if (everySeconds === undefined) return false;
+  return (
+    lastGood === undefined || lastFailure !== undefined || Math.floor(nowSeconds / everySeconds) !== Math.floor(lastGood.at / everySeconds)
+  );
+}
 
 export class BackupService implements CopiesReporter {
-  constructor(private readonly options: { readonly pool: Pool; readonly clock: Clock }) {}
+  readonly site: Site;
+  readonly definitions: Definitions;
+  readonly #performing = new Map<Performance, Promise<unknown>>();
+  /** What has each backup to itself. */
+  readonly #owners = new Map<string, { readonly work: Performance; readonly ended: Promise<unknown> }>();
+  readonly #scheduled = new Set<string>();
+  readonly #retries = new Map<string, { readonly pauseMs: number; readonly atMs: number }>();
+  readonly #adding = new Mutex();
+  #stopPolling: Cancel | undefined;
+  #isStopped = false;
 
-  async reports(): Promise<CopiesReport> {
-    const { pool, clock } = this.options;
-    const backups = await new Definitions(pool.index).all();
-    return {
-      backups: backups.map((backup) => backupReport(backup, clock.now().seconds, null)),
-      replicas: (await pool.namespace.replicas.all()).map(replicaReport),
-    };
+  constructor(options: SiteOptions) {
+    this.site = new Site(options);
+    this.definitions = new Definitions(options.pool.index);
   }
 
-  start(): void {}
+  /** Starts the schedules. Commands work without it. */
+  start(): void {
+    if (this.#isStopped) this.site.replicas.resume();
+    this.#isStopped = false;
+    this.#stopPolling ??= repeatEvery(this.site.clock, POLL_MS, () => this.round());
+  }
 
-  async stop(): Promise<void> {}
+  /** Ends all transfers, and waits until they have saved their progress. The service can be started again. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#stopPolling?.();
+    this.#stopPolling = undefined;
+    for (const { abort } of this.#performing.keys())
+      abort.abort(cancelled('the transfer was interrupted, because the daemon is stopping or restarting'));
+    await Promise.all([this.site.replicas.pause(), ...this.#performing.values()]);
+  }
+
+  /** @param connection ends the work when it aborts */
+  perform<T>(connection: AbortSignal | undefined, act: (work: Performance) => Promise<T>, gauge = new Meter(this.site.clock)): Promise<T> {
+    const abort = new AbortController();
+    const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
+    const end = (): void => abort.abort(cancelled('the command has ended'));
+    const run = async (): Promise<T> => {
+      if (this.#isStopped || connection?.aborted === true) throw cancelled('the daemon is stopping or restarting');
+      return act(work);
+    };
+    connection?.addEventListener('abort', end);
+    const result = run().finally(() => {
+      connection?.removeEventListener('abort', end);
+      this.#performing.delete(work);
+    });
+    this.#performing.set(work, result.catch(ignoreFailure));
+    return result;
+  }
+
+  /** @param interrupts ends the present owner's work, instead of waiting for it */
+  async #own<T>(name: string, work: Performance, interrupts: boolean, act: () => Promise<T>): Promise<T> {
+    const aborted = new Promise((resolve) => work.signal.addEventListener('abort', resolve));
+    for (let owner; (owner = this.#owners.get(name)) !== undefined;) {
+      work.signal.throwIfAborted();
+      if (interrupts) owner.work.abort.abort(cancelled(`the backup "${name}" is being changed or removed`));
+      work.gauge.follows = owner.work.gauge;
+      await Promise.race([owner.ended, aborted]);
+      work.gauge.follows = undefined;
+    }
+    work.signal.throwIfAborted();
+    const result = act().finally(() => this.#owners.delete(name));
+    this.#owners.set(name, { work, ended: result.catch(ignoreFailure) });
+    return result;
+  }
+
+  #report(backup: Backup): BackupReport {
+    return backupReport(backup, this.site.clock.now().seconds, this.#owners.get(backup.name)?.work.gauge.report() ?? null);
+  }
+
+  async reports(): Promise<CopiesReport> {
+    const [backups, replicas] = [await this.definitions.all(), await this.site.replicas.all()];
+    return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(replicaReport) };
+  }
+
+  withTarget<T>(access: TargetAccess, limit: number | undefined, work: Work, use: (target: Target) => Promise<T>): Promise<T> {
+    return withTarget(access, { ...work, random: this.site.random, limit }, use);
+  }
+
+  /** Returns undefined for an empty prefix. */
+  async storeHeader(access: TargetAccess, work: Work): Promise<StoreHeader | undefined> {
+    const [{ readStoreHeader }, { storeOptions }] = await Promise.all([
+      import('../../replication/store/open-store.js'),
+      import('./store-target.js'),
+    ]);
+    return readStoreHeader(storeOptions(access, { ...work, random: this.site.random }));
+  }
+
+  /**
+   * Stores a backup once its target has answered.
+   * @param header creates the store
+   * @param replaces changes an existing backup, which keeps its base if its target and path stay
+   */
+  add(settings: Settings, header: StoreHeader | undefined, replaces: boolean, work: Performance): Promise<BackupReport> {
+    const { name, target, path } = settings;
+    checkBackupName(name);
+    return this.#adding.enqueue(async () => {
+      const all = await this.definitions.all();
+      const others = all.filter((each) => each.name !== name);
+      if (others.length < all.length && !replaces)
+        refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
+      if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
+      const rival = others.find((each) => targetsOverlap(each.target.address, target.address));
+      if (rival !== undefined)
+        refuse('EEXIST', `the backup "${rival.name}" already uses this address`, 'Give each backup a directory or a prefix of its own.');
+      if (header !== undefined) {
+        const [{ createStore }, { storeOptions }] = await Promise.all([
+          import('../../replication/store/open-store.js'),
+          import('./store-target.js'),
+        ]);
+        await createStore(storeOptions(target, { ...work, random: this.site.random }), header);
+      }
+      await this.withTarget(target, undefined, work, (opened) => opened.points());
+      return this.#own(name, work, true, async () => {
+        const old = (await this.definitions.all()).find((each) => each.name === name);
+        const isSame =
+          old?.path.join('/') === path.join('/') && (old.target.key?.store ?? old.target.address) === (target.key?.store ?? target.address);
+        const backup = {
+          ...(isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] }),
+          ...settings,
+        };
+        await this.definitions.put(backup);
+        this.#retries.delete(name);
+        return backupReport(backup, this.site.clock.now().seconds, null);
+      });
+    });
+  }
+
+  /** Removes a backup and its snapshots, but nothing at its target. Returns the snapshots that stay. */
+  remove(name: string, keepsSnapshots: boolean, work: Performance): Promise<string[]> {
+    return this.#own(name, work, true, async () => {
+      if (!(await this.definitions.names()).includes(name)) noSuchBackup(name);
+      // A definition that cannot be read must be removable too.
+      const own = (await this.definitions.get(name).catch(ignoreFailure))?.snapshots ?? [];
+      const left = await dropOwnSnapshots(this.site, own, keepsSnapshots ? this.site.pool.namespace.snapshots.all() : []);
+      await this.definitions.delete(name);
+      this.#retries.delete(name);
+      return left.map((snapshot) => snapshot.name);
+    });
+  }
+
+  run(name: string, force: boolean, work: Performance): Promise<RunResult> {
+    const { site, definitions } = this;
+    return this.#own(name, work, false, async () => {
+      const backup = await definitions.get(name);
+      try {
+        const run = (target: Target): Promise<RunResult> => new BackupRun(site, definitions, backup, target, { ...work, force }).run();
+        const result = await this.withTarget(backup.target, backup.limit, work, run);
+        this.#retries.delete(name);
+        site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
+        return result;
+      } catch (thrown) {
+        const { code, message } = asOperatingError(thrown);
+        if (work.signal.aborted) throw asOperatingError(work.signal.reason);
+        const pauseMs = Math.min(RETRY_MS_MAX, 2 * (this.#retries.get(name)?.pauseMs ?? RETRY_MS / 2));
+        this.#retries.set(name, { pauseMs, atMs: site.clock.monotonicMs() + Math.min(pauseMs, 1000 * (backup.everySeconds ?? Infinity)) });
+        site.log('error', `a backup has failed: ${message}`, { name, code });
+        const lastFailure = { at: site.clock.now().seconds, code, message: message.slice(0, MESSAGE_CHARACTERS_MAX) };
+        await definitions.update(name, { lastFailure }).catch(ignoreFailure);
+        throw thrown;
+      }
+    });
+  }
+
+  check(name: string, how: Parameters<Target['check']>[0], work: Performance): Promise<CheckResult> {
+    return this.#own(name, work, false, async () => {
+      const { target, limit, lastState } = await this.definitions.get(name);
+      return this.withTarget(target, limit, work, async (opened) => {
+        const points = await opened.points();
+        const problems = points.length === 0 ? ['The target has no point in time.'] : [];
+        if (lastState !== undefined && !points.some(({ state }) => state === lastState))
+          problems.push('The target lacks the last copy that this backup has made.');
+        work.gauge.begin('checking');
+        const { isNewestDamaged, ...checked } = await opened.check(how);
+        if (isNewestDamaged) await this.definitions.update(name, { startsOver: true }).catch(ignoreFailure);
+        return { ...checked, problems: [...problems, ...checked.problems] };
+      });
+    });
+  }
+
+  /** Starts the runs that are due, the longest overdue first. The status reports definitions that cannot be read. */
+  async round(): Promise<void> {
+    const { clock } = this.site;
+    const read = async (): Promise<(Backup | undefined)[]> =>
+      Promise.all((await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)));
+    const busy = new Set(this.#owners.keys());
+    const all = (await this.perform(undefined, read).catch(ignoreFailure)) ?? [];
+    const due = all.filter((backup): backup is Backup => backup !== undefined && isDue(backup, clock.now().seconds));
+    const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
+    for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
+      const mustWait = busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
+      if (mustWait || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
+      this.#scheduled.add(name);
+      void this.perform(undefined, (work) => this.run(name, false, work))
+        .catch(ignoreFailure)
+        .finally(() => this.#scheduled.delete(name));
+    }
+  }
 }

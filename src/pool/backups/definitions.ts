@@ -36,6 +36,8 @@ const backupSchema = v.looseObject({
   /** The id of the state that the last good run copied. */
   lastState: v.optional(text),
   lastFailure: v.optional(failureSchema),
+  /** The next copy must not rely on the last, which a check has found damaged. */
+  startsOver: v.optional(flag),
 });
 export type Backup = Infer<typeof backupSchema>;
 

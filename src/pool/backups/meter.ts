@@ -17,6 +17,7 @@ export class Meter implements Gauge {
   follows: Meter | undefined;
   #step: Step = 'connecting';
   #progress: Progress;
+  #isMirror = false;
   #doneBytes = 0;
   #totalBytes: number | null = null;
 
@@ -26,7 +27,7 @@ export class Meter implements Gauge {
 
   begin(step: Step): void {
     if (step === 'sending' || step === 'receiving' || step === 'checking') [this.#doneBytes, this.#totalBytes] = [0, null];
-    [this.#step, this.#progress] = [step, new Progress(this.clock)];
+    [this.#step, this.#progress, this.#isMirror] = [step, new Progress(this.clock), false];
   }
 
   expect(total: Amount): void {
@@ -34,6 +35,7 @@ export class Meter implements Gauge {
   }
 
   advance(done: Amount): void {
+    if (this.#isMirror) return;
     this.#doneBytes += done.bytes;
     this.#progress.advance(weightOf(done));
   }
@@ -43,10 +45,12 @@ export class Meter implements Gauge {
     this.#progress.advance(fraction * WHOLE - this.#progress.doneBytes);
   }
 
-  /** Sets the counts of a step that is measured elsewhere. */
-  set(doneBytes: number, totalBytes: number | null, fraction: number | null): void {
-    [this.#doneBytes, this.#totalBytes] = [doneBytes, totalBytes];
-    if (fraction !== null) this.reach(fraction);
+  /** Takes over the counts of a step that is measured elsewhere. `advance` then adds nothing. */
+  mirror({ done_bytes: done, total_bytes: total, fraction }: Pick<TransferProgress, 'done_bytes' | 'total_bytes' | 'fraction'>): void {
+    if (this.#step === 'connecting' || (this.#step === 'publishing' && total !== null)) return;
+    this.#isMirror = true;
+    if (this.#step !== 'publishing') [this.#doneBytes, this.#totalBytes] = [done, total];
+    if (fraction !== null) this.reach(Math.max(0, Math.min(1, fraction)));
   }
 
   report(): TransferProgress {

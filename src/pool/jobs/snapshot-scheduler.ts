@@ -21,6 +21,8 @@ export interface SnapshotSchedulerOptions {
   readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete'>;
   /** If true, the schedule takes snapshots but deletes none. */
   readonly keepsAll?: boolean;
+  /** Returns the ids of the snapshots that the next transfers continue from. */
+  readonly bases?: () => Promise<ReadonlySet<number>>;
   readonly clock: Pick<Clock, 'now' | 'after'>;
   readonly log: Log;
 }
@@ -109,8 +111,9 @@ export class SnapshotScheduler {
     const { store, clock, log } = this.#options;
     if (this.#options.keepsAll === true) return;
     for (const { id, name } of expired(schedule, store.all(), clock.now().seconds)) {
+      const isBase = (await this.#options.bases?.())?.has(id) === true;
       // The operator may have deleted it meanwhile, and used the name again.
-      if (this.#stopped || store.get(name)?.id !== id) continue;
+      if (this.#stopped || isBase || store.get(name)?.id !== id) continue;
       try {
         await store.delete(name);
         log('info', 'the schedule deleted a snapshot', { name });

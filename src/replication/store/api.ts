@@ -8,7 +8,7 @@
 import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { KEY_SLOTS_MAX, keySlotSchema, macSchema } from '../../base/crypto/key-slot-format.js';
-import { integer, text, uuid } from '../../base/data/schemas.js';
+import { type Infer, integer, text, uuid } from '../../base/data/schemas.js';
 import type { Uuid } from '../../base/data/ids.js';
 import type { StoreCredentials } from '../../disk/s3/credentials.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
@@ -24,7 +24,7 @@ export const storeHeaderSchema = v.object({
   keyCheck: macSchema,
   slots: v.pipe(v.array(keySlotSchema), v.maxLength(KEY_SLOTS_MAX)),
 });
-export type StoreHeader = v.InferOutput<typeof storeHeaderSchema>;
+export type StoreHeader = Infer<typeof storeHeaderSchema>;
 
 /** What opens a store. `master` is secret, and is absent if the store is not encrypted. */
 export const storeKeySchema = v.object({ store: uuid, master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))) });

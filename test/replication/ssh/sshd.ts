@@ -9,10 +9,10 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer, type AddressInfo } from 'node:net';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { shellWord } from '../../src/base/printable.js';
-import { leaveNothing, pidsOf } from './janitor.js';
-import { mainProgram, until, type Teardown } from './pool.js';
-import { kill, run } from './run.js';
+import { shellWord } from '../../../src/base/printable.js';
+import { leaveNothing, pidsOf } from '../../support/janitor.js';
+import { mainProgram, until, type Teardown } from '../../support/pool.js';
+import { kill, run } from '../../support/run.js';
 
 /** The set-up unpacks Debian's package into the cache, because installing it would start a server. */
 const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'ostraka', 'sshd');

@@ -1,0 +1,91 @@
+/** `ostraka backup list`: shows the backups and replicas of a pool, or the points in time at a target. */
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { formatDuration } from '../../../base/values/readable.js';
+import type { BackupReport, CopiesReport, ReplicaReport } from '../../../pool/backups/backup-report.js';
+import { Meter } from '../../../pool/backups/meter.js';
+import { normaliseTarget, withTarget } from '../../../pool/backups/open-target.js';
+import type { PointReport } from '../../../pool/backups/results.js';
+import { isSshAddress } from '../../../replication/ssh/address.js';
+import { remoteCommand, type Session } from '../../shared/command.js';
+import type { Cell, Output } from '../../shared/output.js';
+import { formatSince, formatSize, formatTime } from '../../shared/values.js';
+import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
+
+function stateOf({ running, last_failure: failure, overdue, last_good: good }: BackupReport): string {
+  if (running !== null) return running.fraction === null ? running.step : `${running.step} ${Math.floor(running.fraction * 100)} %`;
+  return failure !== null ? 'failed' : overdue ? 'overdue' : good === null ? 'new' : 'ok';
+}
+
+function backupRow(backup: BackupReport): Cell[] {
+  const { name, path, every_seconds: every, keep, last_good: good, target } = backup;
+  const interval = every === null ? null : formatDuration(every).replace(/ 0 \w+$/, '');
+  return [name, path, interval, keep ?? 'all', good === null ? 'none' : formatSince(good.at), stateOf(backup), target];
+}
+
+function replicaRow({ path, source, state_at: at, received_at: received, transfer }: ReplicaReport): Cell[] {
+  return [path, source?.path, at === null ? null : formatTime(at), received === null ? null : formatSince(received), transfer];
+}
+
+function printCopies(output: Output, { backups, replicas }: CopiesReport): void {
+  if (backups.length > 0) output.table(['BACKUP', 'PATH', 'EVERY', 'KEEP', 'LAST COPY', 'STATE', 'TO'], backups.map(backupRow));
+  else output.line('There are no backups. Define one with "ostraka backup add".');
+  for (const { name, last_failure: failure } of backups)
+    if (failure !== null) output.line(`Backup "${name}" failed ${formatSince(failure.at)}: ${failure.message}`);
+  if (replicas.length === 0) return;
+  output.line();
+  output.table(['REPLICA', 'SOURCE', 'STATE OF', 'RECEIVED', 'TRANSFER'], replicas.map(replicaRow));
+  for (const { path, failure } of replicas) if (failure !== null) output.line(`${path} cannot apply its changes: ${failure}`);
+}
+
+/** This process contacts the target itself, so a new machine needs no pool yet. */
+async function pointsAt(session: Session, address: string, file: string | undefined): Promise<PointReport[]> {
+  const options = { clock: systemClock, random: systemRandom, gauge: new Meter(systemClock), signal: new AbortController().signal };
+  if (isSshAddress(address)) {
+    refuseKey(file);
+    return withTarget({ address }, options, (target) => target.points());
+  }
+  const credentials = ownCredentials(session, address);
+  const { readStoreHeader } = await import('../../../replication/store/open-store.js');
+  const key = await unlock(session, await readStoreHeader({ ...options, address, credentials }), file);
+  return withTarget({ address, credentials, key }, options, (target) => target.points());
+}
+
+function pointsOf(session: Session, name: string): Promise<PointReport[]> {
+  return session.read(async (client) => {
+    const points: PointReport[] = [];
+    for (let from: number | null = 0; from !== null;) {
+      const page: { readonly items: readonly PointReport[]; readonly next: number | null } = await client.request({
+        verb: 'backup-points',
+        name,
+        from,
+      });
+      points.push(...page.items);
+      from = page.next;
+    }
+    return points;
+  });
+}
+
+export const list = remoteCommand('list', "list a pool's backups and replicas, or the points in time of one backup", {
+  takes: {
+    '[NAME]': 'the pool',
+    '[BACKUP]': "list the points at this backup's target",
+    '--from <ADDRESS>': { about: 'list the points at this address, without any pool', parse: normaliseTarget, local: true },
+    ...KEY_FILE,
+  },
+  examples: ['photos', 'photos cloud', "--from 's3://backups/photos?region=eu-west-1' --backup-key-file /root/key"],
+}).action(async (session, { backup: name, from, backupKeyFile: file }) => {
+  const { output, pool } = session;
+  if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
+  if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
+  const points = from !== undefined ? await pointsAt(session, from, file) : name === undefined ? undefined : await pointsOf(session, name);
+  if (points === undefined) return printCopies(output, await session.ask({ verb: 'backup-list' }));
+  const row = ({ point, at, files, bytes, added_bytes: added }: PointReport): Cell[] => [
+    point,
+    formatTime(at),
+    files,
+    formatSize(bytes),
+    formatSize(added),
+  ];
+  return output.list(points, 'The target has no point in time.', ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED'], row, [2, 3, 4]);
+});

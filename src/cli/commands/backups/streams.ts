@@ -1,0 +1,116 @@
+/** `ostraka send`, `ostraka receive` and `ostraka backup serve`: the commands whose standard streams carry a transfer. */
+import { fstatSync } from 'node:fs';
+import { must } from '../../../base/assert.js';
+import { refuse } from '../../../base/errors.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { parseKeep } from '../../../pool/backups/retention.js';
+import { STANDARD_INPUT } from '../../keys/read-secret.js';
+import { command, type Session } from '../../shared/command.js';
+import { formatTime } from '../../shared/values.js';
+import { existingPath, newPath } from './places.js';
+import { exchange, progressBar } from './transfers.js';
+
+export const send = command('send', 'write a snapshot, or what changed between two, as a stream', {
+  takes: {
+    '<POOL>': 'the pool',
+    '[SNAPSHOT]': 'the snapshot to send',
+    '--since <SNAPSHOT>': 'send only what changed since this snapshot, which the receiver has',
+    '--path <DIR>': 'send only this directory; the default is the entire pool',
+    '--resume <TOKEN>': { about: 'send the rest of an interrupted stream', conflicts: ['since', 'path'] },
+    '--accounts': 'also send the S3 users, keys and policies',
+  },
+  help: `
+The stream goes to standard output, for "ostraka receive". It is not encrypted,
+even if the pool is. With --json, the report goes to standard error.
+
+The snapshot schedule keeps the last snapshot that was sent of a directory, and
+its base. "ostraka backup" does all of this on a schedule.`,
+  examples: ['photos monday > monday.stream', 'photos tuesday --since monday | ssh vault ostraka receive tank --into photos'],
+}).action(async (session, { snapshot, since, path, resume, accounts = false }) => {
+  const { output, pool } = session;
+  if ((snapshot ?? resume) === undefined) session.usage("missing required argument 'SNAPSHOT'");
+  output.refuseBinaryOnTerminal('Redirect the stream to a file, or pipe it to "ostraka receive".');
+  const { sent } = await session.open(async (client) => {
+    await client.request({ verb: 'send', snapshot, since, path: await existingPath(session, client, path), resume, accounts });
+    return exchange(client, { to: process.stdout }, progressBar(output));
+  });
+  const result = must(sent, 'it has sent');
+  if (output.wantsJson) output.note(JSON.stringify({ pool, ...result }));
+  else if (process.stderr.isTTY) output.note(`Sent ${formatBytes(result.sent_bytes)} of snapshot "${result.snapshot}".`);
+});
+
+function needInput({ keyFile }: Session, hint: string): void {
+  if (process.stdin.isTTY) refuse('EINVAL', 'standard input is a terminal', hint);
+  if (keyFile === STANDARD_INPUT)
+    refuse('EINVAL', 'standard input carries the stream, so it cannot hold the key too', 'Give --key-file FILE.');
+}
+
+export const receive = command('receive', 'apply a stream to a read-only copy in a pool', {
+  takes: {
+    '<POOL>': 'the pool',
+    '--into <DIR>': { about: 'the directory of the copy; it is made if it is missing', required: true },
+    '--force': "replace the directory's own files or changes; a snapshot keeps them",
+    '--accounts': 'accept the S3 users, keys and policies in the stream',
+    '--abort': { about: 'discard an interrupted transfer, and read no stream', conflicts: ['force', 'accounts', 'token'] },
+    '--token': { about: 'print the token for "ostraka send --resume", and read no stream', conflicts: ['force', 'accounts'] },
+  },
+  help: `
+The stream comes from standard input. The directory shows its old state until
+the whole stream has arrived, and then the new one. Each state is kept as a
+snapshot. The directory is read-only until "ostraka backup promote".
+
+What has arrived of an interrupted stream is kept out of sight. The error gives
+the token with which the sender continues.`,
+  examples: ['tank --into photos < monday.stream', 'tank --into photos --abort'],
+}).action(async (session, { into: given, force = false, accounts = false, abort, token }) => {
+  const { output, pool } = session;
+  if (!abort && !token) needInput(session, 'Pipe the stream of "ostraka send" to this command, or redirect it from a file.');
+  const options = { quiet: token === true };
+  await session.open(async (client) => {
+    const into = await newPath(session, client, given);
+    if (abort) {
+      const { aborted } = await client.request({ verb: 'receive-abort', into });
+      output.line(aborted ? `Discarded the interrupted transfer into ${into}.` : `${into} has no interrupted transfer.`);
+      return output.result({ pool, into, aborted });
+    }
+    if (token) {
+      const { resume } = await client.request({ verb: 'receive-token', into });
+      output.line(resume ?? refuse('ENOENT', `${into} has no interrupted transfer`));
+      return output.result({ pool, into, token: resume });
+    }
+    const input = fstatSync(0);
+    await client.request({ verb: 'receive', into, force, accounts, bytes: input.isFile() ? input.size : undefined });
+    const result = must((await exchange(client, { from: process.stdin }, progressBar(output))).received, 'it has received');
+    output.warnings(result.notes);
+    output.line(`${into} now has the state of ${formatTime(result.state_at)}. Snapshot "${result.snapshot}" keeps it.`);
+    return output.result({ pool, ...result });
+  }, options);
+});
+
+export const serve = command('serve', "answer another machine's backup; ssh runs this", {
+  takes: {
+    '<POOL>': 'the pool',
+    '--into <DIR>': 'confine the source to this directory',
+    '--keep <COUNTS>': { about: 'the states to keep, such as daily=30, whatever the source asks for', parse: parseKeep },
+    '--accounts': "let a confined source write this pool's S3 users, keys and policies",
+  },
+  help: `
+As a forced command in ~/.ssh/authorized_keys, it protects the history from a
+compromised source. The source can then add states in DIR and read them. It
+cannot delete or promote anything, or use --force. States expire only by the
+--keep given here, and by the time at which they arrived.
+
+Example:
+  restrict,command="ostraka backup serve tank --into photos" ssh-ed25519 AAAA…`,
+}).action(async (session, { into, keep, accounts = false }) => {
+  const { SSH_ORIGINAL_COMMAND: requested, SSH_CLIENT: peer } = process.env;
+  needInput(session, 'ssh runs this command for "ostraka backup run" on another machine.');
+  // A forced command is confined even if it names no directory.
+  const isConfined = into !== undefined || requested !== undefined;
+  const work = async (client: Parameters<Parameters<Session['open']>[0]>[0]): Promise<void> => {
+    const confinedTo = isConfined ? await existingPath(session, client, into) : undefined;
+    await client.request({ verb: 'backup-serve', pool: session.pool, into: confinedTo, keep, accounts, client: peer?.split(' ')[0] });
+    await exchange(client, { from: process.stdin, to: process.stdout });
+  };
+  await session.open(work, { showsProgress: false });
+});

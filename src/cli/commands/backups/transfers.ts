@@ -1,0 +1,95 @@
+/** Follows a transfer in the daemon: it shows its progress, and connects it to the command's standard streams. */
+import { Buffer } from 'node:buffer';
+import type { Readable, Writable } from 'node:stream';
+import type { Outcome } from '../../../admin/backups/transfer-task.js';
+import { CONTROL_LINE_BYTES_MAX } from '../../../admin/limits.js';
+import type { Client } from '../../../admin/operations.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { Progress } from '../../../durability/jobs/progress.js';
+import type { TransferProgress } from '../../../pool/backups/backup-report.js';
+import { BytePipe, writeAll } from '../../../replication/byte-pipe.js';
+import type { Output } from '../../shared/output.js';
+import { present } from '../../shared/values.js';
+
+/** While the input is silent, the command asks the daemon at this interval whether it has output. */
+const IDLE_MS = 20;
+
+type Show = (progress: TransferProgress) => void;
+
+export function progressBar(output: Output): Show {
+  const rate = new Progress(systemClock);
+  return ({ step, done_bytes: done, total_bytes: total, fraction, seconds_left: secondsLeft }) => {
+    if (done < rate.doneBytes) rate.restart(done, 0);
+    rate.advance(done - rate.doneBytes);
+    const moves = step === 'sending' || step === 'receiving' || step === 'checking';
+    const amount = formatBytes(done) + (total === null ? '' : ` of ${formatBytes(total)}`);
+    const details = present(moves && amount, moves && rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`);
+    output.progress(step, { fraction: fraction ?? undefined, secondsLeft, details });
+  };
+}
+
+/** Waits for the transfer that the last request has begun. @throws its error */
+export async function outcomeOf(client: Client, show?: Show): Promise<Outcome> {
+  for (;;) {
+    const { progress, outcome } = await client.request({ verb: 'backup-more' });
+    if (outcome !== null) return outcome;
+    show?.(progress);
+  }
+}
+
+function untilChange(pipe: BytePipe): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      clearTimeout(timer);
+      stop();
+      resolve();
+    };
+    const [timer, stop] = [setTimeout(done, IDLE_MS), pipe.watch(done)];
+  });
+}
+
+/** Works like `outcomeOf`, and carries the transfer's bytes. */
+export async function exchange(
+  client: Client,
+  { from, to }: { readonly from?: Readable; readonly to?: Writable },
+  show?: Show,
+): Promise<Outcome> {
+  const input = new BytePipe();
+  let unreadable: OperatingError | undefined;
+  if (from === undefined) input.end();
+  else
+    void input.fill(from).then((failure) => {
+      unreadable = failure;
+      input.end();
+    });
+  try {
+    for (let hasRoom = true, written: Promise<unknown> = Promise.resolve(); ;) {
+      const pieces: Buffer[] = hasRoom ? input.take(CONTROL_LINE_BYTES_MAX) : [];
+      const data = pieces.length > 1 ? Buffer.concat(pieces) : pieces[0];
+      const answer = await client.request({ verb: 'stream-exchange', data, ends: input.isDone, waits: input.isDone });
+      // The next piece is fetched while this one is written.
+      const failure = await written;
+      if (failure instanceof OperatingError)
+        throw new OperatingError(
+          failure.code,
+          `the stream cannot be written: ${failure.code === 'EPIPE' ? 'its reader has exited' : failure.message}`,
+        );
+      if (answer.ended && answer.data === undefined) break;
+      if (answer.data !== undefined && to !== undefined)
+        written = writeAll(to, [answer.data]).catch((thrown: unknown) => asOperatingError(thrown));
+      show?.(answer.progress);
+      hasRoom = answer.has_room;
+      if (hasRoom && answer.data === undefined && input.bytes === 0 && !input.isDone) await untilChange(input);
+    }
+    return await outcomeOf(client).catch((thrown: unknown) => {
+      const { hint } = asOperatingError(thrown);
+      throw unreadable === undefined
+        ? thrown
+        : new OperatingError(unreadable.code, `the input cannot be read: ${unreadable.message}`, { hint });
+    });
+  } finally {
+    from?.destroy();
+  }
+}

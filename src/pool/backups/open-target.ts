@@ -1,0 +1,43 @@
+/** Checks the addresses of targets, and connects to them. The code of each kind is loaded when it is first used. */
+import { crashOnBug, refuse } from '../../base/errors.js';
+import { normaliseStoreAddress, storesOverlap } from '../../disk/s3/address.js';
+import { formatSshAddress, isSshAddress, parseSshAddress } from '../../replication/ssh/address.js';
+import type { TargetAccess } from './definitions.js';
+import type { Target, TargetOptions } from './target.js';
+
+/** Returns the normal form of an address. @throws OperatingError EINVAL */
+export function normaliseTarget(text: string): string {
+  if (isSshAddress(text)) return formatSshAddress(parseSshAddress(text));
+  if (/^s3:\/\//i.test(text)) return normaliseStoreAddress(text);
+  return refuse(
+    'EINVAL',
+    'the address must begin with ssh:// or s3://',
+    "Write ssh://HOST/POOL/DIR, or 's3://BUCKET/PREFIX?endpoint=URL' in quotes.",
+  );
+}
+
+export function isValidTarget(text: string): boolean {
+  try {
+    return normaliseTarget(text) !== '';
+  } catch (thrown) {
+    crashOnBug(thrown);
+    return false;
+  }
+}
+
+/** Whether two addresses in normal form are the same place, or one lies inside the other. */
+export function targetsOverlap(a: string, b: string): boolean {
+  if (!isSshAddress(a) && !isSshAddress(b)) return storesOverlap(a, b);
+  return `${a}/`.startsWith(`${b}/`) || `${b}/`.startsWith(`${a}/`);
+}
+
+export async function withTarget<T>(access: TargetAccess, options: TargetOptions, use: (target: Target) => Promise<T>): Promise<T> {
+  const target = isSshAddress(access.address)
+    ? (await import('./ssh-target.js')).connectOverSsh(access.address, options)
+    : await (await import('./store-target.js')).StoreTarget.open(access, options);
+  try {
+    return await use(target);
+  } finally {
+    await target.close();
+  }
+}

@@ -1,0 +1,82 @@
+/** A directory in another machine's pool as the target of a backup. That machine applies `--keep` itself, by its own clock. */
+import { refuse } from '../../base/errors.js';
+import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
+import { isUuid } from '../../base/data/ids.js';
+import { throttleTo } from '../../replication/pump.js';
+import { parseSshAddress, type SshAddress } from '../../replication/ssh/address.js';
+import { Session } from '../../replication/ssh/session.js';
+import { type Connection, startSsh } from '../../replication/ssh/ssh-process.js';
+import type { PointReport } from './results.js';
+import { formatKeep } from './retention.js';
+import type { Delivered, Delivery, Download, Target, TargetOptions } from './target.js';
+
+export function connectOverSsh(text: string, options: TargetOptions): Target {
+  const address = parseSshAddress(text);
+  return new SshTarget(address, startSsh(address, options.clock, options.signal), options);
+}
+
+export class SshTarget implements Target {
+  readonly #session: Session;
+
+  constructor(address: SshAddress, connection: Connection, { clock, gauge, signal, limit }: TargetOptions) {
+    this.#session = new Session(address, connection, {
+      clock,
+      throttle: limit === undefined ? undefined : throttleTo(limit, clock, signal),
+      onProgress: (progress) => gauge.mirror(progress),
+    });
+  }
+
+  get sentBytes(): number {
+    return this.#session.sentBytes;
+  }
+
+  async points(): Promise<PointReport[]> {
+    const { states, holds } = await this.#session.hello();
+    // The other snapshots of a replica only repeat its states.
+    return states
+      .filter(({ isReceived }) => isReceived || holds === undefined)
+      .map(({ state, snapshot }) => ({
+        point: snapshot,
+        state: state.id,
+        at: state.createdSeconds,
+        bytes: null,
+        added_bytes: null,
+        files: null,
+      }));
+  }
+
+  async standing(states: readonly KeptState[], _own: unknown, force: boolean): ReturnType<Target['standing']> {
+    const { holds, interrupted, ...remote } = await this.#session.hello();
+    const ours = new Map(states.map((kept) => [kept.state.id, kept]));
+    const common = remote.states.findLast(({ state }) => ours.has(state.id))?.state;
+    // Only force takes a replica back to an earlier state. Without its present one, it gets the whole tree.
+    const base = holds === undefined || (force && !ours.has(holds.id)) ? common : holds;
+    return { base: base && ours.get(base.id), interrupted };
+  }
+
+  incoming({ transfer, accounts, isReturn, force, keep }: Delivery): Promise<Incoming<Delivered>> {
+    return this.#session.incoming({ transfer, adopt: isReturn, force, keep: keep && formatKeep(keep) }, accounts);
+  }
+
+  async expire(): Promise<Delivered> {
+    return { expired: 0, notes: [] };
+  }
+
+  async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
+    const outgoing = await this.#session.outgoing(isUuid(state) ? state : refuse('EINVAL', 'no such point'), path, withAccounts);
+    return { outgoing, accounts: async () => outgoing.accounts };
+  }
+
+  /** The other pool's scrub covers the older states. */
+  async check(): ReturnType<Target['check']> {
+    const { states } = await this.#session.hello();
+    const newest = states.findLast(({ isReceived }) => isReceived);
+    if (newest === undefined) return { points: 0, read_bytes: 0, problems: [], isNewestDamaged: false };
+    const { readBytes, problems } = await this.#session.check(newest.state.id);
+    return { points: 1, read_bytes: readBytes, problems, isNewestDamaged: problems.length > 0 };
+  }
+
+  close(): Promise<void> {
+    return this.#session.close();
+  }
+}

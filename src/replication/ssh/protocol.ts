@@ -1,0 +1,51 @@
+/** The messages of a session with `ostraka backup serve`. README.md describes their order. */
+import * as v from 'valibot';
+import { decimal, flag, type Infer, integer, text, uuid } from '../../base/data/schemas.js';
+import { positionSchema, transferSchema, treeStateSchema } from '../../index/schema/replica-rows.js';
+
+export const PROTOCOL_VERSION = 1;
+
+/** The other machine's words end up in logs and in the index. */
+const words = v.pipe(
+  text,
+  v.transform((all) => all.slice(0, 1000)),
+);
+const sentences = v.pipe(v.array(words), v.maxLength(1000));
+const path = v.pipe(v.array(v.pipe(text, v.regex(/^(?!\.\.?$)[^/\0]{1,255}$/))), v.maxLength(2048));
+const whole = integer(0);
+
+export const requestSchema = v.variant('kind', [
+  v.object({ kind: v.literal('hello'), version: whole, pool: words, path }),
+  v.object({ kind: v.literal('receive'), transfer: transferSchema, adopt: flag, force: flag, keep: v.optional(words) }),
+  v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag }),
+  v.object({ kind: v.literal('send'), from: positionSchema }),
+  v.object({ kind: v.literal('check'), state: uuid }),
+  v.object({ kind: v.literal('ping') }),
+]);
+export type Request = Infer<typeof requestSchema>;
+
+const progressSchema = v.object({ done_bytes: whole, total_bytes: v.nullable(whole), fraction: v.nullable(decimal) });
+export type RemoteProgress = Infer<typeof progressSchema>;
+
+export const replySchema = v.variant('kind', [
+  v.object({ kind: v.literal('answer'), answer: v.unknown() }),
+  v.object({ kind: v.literal('error'), code: words, message: words, hint: v.optional(words) }),
+  v.object({ kind: v.literal('progress'), progress: progressSchema }),
+]);
+export type Reply = Infer<typeof replySchema>;
+
+export const helloSchema = v.object({
+  /** Those of the directory, oldest first. `snapshot` is the name of the snapshot that holds one. */
+  states: v.array(v.object({ state: treeStateSchema, snapshot: words, isReceived: flag })),
+  /** The state that the directory shows, if it is a replica. */
+  holds: v.optional(treeStateSchema),
+  interrupted: v.optional(transferSchema),
+});
+export type Hello = Infer<typeof helloSchema>;
+
+export const readySchema = v.object({ position: positionSchema });
+export const publishedSchema = v.object({ expired: whole, notes: sentences });
+export type Published = Infer<typeof publishedSchema>;
+export const openedSchema = v.object({ transfer: transferSchema });
+export const checkedSchema = v.object({ readBytes: whole, problems: sentences });
+export type StateChecked = Infer<typeof checkedSchema>;
