@@ -39,7 +39,7 @@ async function checkReplica(reading: Reading, findings: Findings, replica: Repli
   const row = await inodeAt(reading, ino);
   if (row === undefined || (row !== 'damaged' && !isDirectory(row.mode))) {
     const message = `directory ${ino} is recorded as a replica, but does not exist`;
-    return findings.add('replica-stray', { ino }, message, 'the record is removed', dropRow(replicaKey(ino)));
+    return findings.add('replica-stray', { ino }, message, 'the record is removed', forget(ino));
   }
   if (receipt === undefined || receipt.phase === 'cleaning') return;
   if (isChanging(replica) && !(await isLive(reading, receipt.before)))
@@ -60,13 +60,22 @@ async function isLive({ view }: Reading, id: number): Promise<boolean> {
   return value !== undefined && attempt(() => decodeSnapshot({ key, value }))?.deleted !== true;
 }
 
+function forget(directory: number): Repair {
+  return async (change) => {
+    change.onCommit(() => change.replicas.set(directory, undefined));
+    return dropRow(replicaKey(directory))(change);
+  };
+}
+
 function discard(directory: number, lost: number): Repair {
   return async (change) => {
     const key = replicaKey(directory);
     const value = await change.get(key);
     const now = value && decodeReplica({ key, value });
     if (now?.receipt?.phase !== 'staging' || (await change.inode(lost)) !== undefined) return false;
-    change.put(key, encodeReplica({ ...now, receipt: undefined }));
+    const row = { ...now, receipt: undefined };
+    change.put(key, encodeReplica(row));
+    change.onCommit(() => change.replicas.set(directory, row));
     return true;
   };
 }
@@ -106,12 +115,13 @@ async function checkBindings(reading: Reading, findings: Findings): Promise<void
   for await (const rows of pagesOf(reading, tableRange(TABLES.binding, Number.MAX_SAFE_INTEGER))) {
     if (rows.length === 0) continue;
     const message = `${plural(rows.length, 'binding belongs', 'bindings belong')} to a transfer that has ended`;
-    findings.add('binding-stray', {}, message, 'they are removed', dropRows(rows.map(({ key }) => key)));
+    findings.add('binding-stray', {}, message, 'they are removed', dropBindings(rows.map(({ key }) => key)));
   }
 }
 
-function dropRows(keys: readonly Buffer[]): Repair {
+function dropBindings(keys: readonly Buffer[]): Repair {
   return async (change) => {
+    if (change.replicas.changing !== undefined) return false;
     for (const key of keys) change.delete(key);
     return true;
   };
