@@ -2,9 +2,9 @@
 # Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
 # are already done, and prints what it installs and why. On other systems it names the packages to install.
 #
-# Usage: setup.sh [test|service|long|bench|s3|package|cluster]
+# Usage: setup.sh [test|service|long|bench|s3|backup|package|cluster]
 # The argument adds the programs needed by "npm test", by the systemd tests, by all long tests, by the benchmarks, by the S3
-# benchmark, by "npm run package", or by the cluster's demo and benchmark.
+# benchmark, by the backup benchmark, by "npm run package", or by the cluster's demo and benchmark.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -54,13 +54,22 @@ if [ "${1:-}" = long ]; then
   command -v fish >/dev/null 2>&1 || need fish 'a shell in which the long tests try completion'
   command -v bindfs >/dev/null 2>&1 || need bindfs 'makes a disk slow for the long tests'
   [ -d /usr/lib/postgresql ] || need postgresql 'a database that the long tests run on a mount'
-  command -v restic >/dev/null 2>&1 || need restic 'a backup program that the long tests run on a mount'
   command -v borg >/dev/null 2>&1 || need borgbackup 'a backup program that the long tests run on a mount'
   { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'shares a mount over SMB in the long tests'
   command -v vim >/dev/null 2>&1 || need vim 'an editor that the long tests run on a mount'
   command -v smbclient >/dev/null 2>&1 || need smbclient 'accesses the SMB share in the long tests'
-  command -v ssh >/dev/null 2>&1 || need openssh-client 'carries backups in the long tests' openssh-clients openssh
-  PATH=$PATH:/sbin ldconfig -p | grep -qF libwrap.so.0 || need libwrap0 'needed by the sshd of the long tests'
+fi
+case "${1:-}" in
+  long | backup)
+    command -v restic >/dev/null 2>&1 || need restic 'a backup program for the long tests and the backup benchmark'
+    command -v ssh >/dev/null 2>&1 || need openssh-client 'carries backups in the long tests' openssh-clients openssh
+    PATH=$PATH:/sbin ldconfig -p | grep -qF libwrap.so.0 || need libwrap0 'needed by the sshd of the long tests'
+    [ -x /usr/bin/time ] || need time 'measures memory in the backup benchmark'
+    ;;
+esac
+if [ "${1:-}" = backup ]; then
+  command -v rsync >/dev/null 2>&1 || need rsync 'a program that the benchmark compares Ostraka with'
+  PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 "sets up the benchmark's network" iproute
 fi
 if [ "${1:-}" = bench ]; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'a file system that the benchmark compares Ostraka with'
@@ -104,6 +113,7 @@ install_s3_programs() { # PACKAGE..
 case "${1:-}" in
   long) install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client minio-server duckdb-cli duckdb-extension-httpfs ;;
   s3) install_s3_programs minio-server seaweedfs ;;
+  backup) install_s3_programs minio-server ;;
 esac
 
 # Installing these Debian packages would start servers, so they are only unpacked. test/monitoring/metrics/prometheus.ts,
@@ -126,7 +136,7 @@ case "${1:-}" in
     ;;
 esac
 case "${1:-}" in test | long | cluster) unpack etcd etcd etcd-server "holds a cluster's log" ;; esac
-if [ "${1:-}" = long ] && ! [ -x /usr/sbin/sshd ]; then unpack sshd sshd openssh-server 'receives backups in the long tests'; fi
+case "${1:-}" in long | backup) [ -x /usr/sbin/sshd ] || unpack sshd sshd openssh-server 'receives backups in the tests' ;; esac
 
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   say 'installing npm packages (npm ci)'

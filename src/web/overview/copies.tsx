@@ -33,7 +33,7 @@ function BackupState({ backup }: { readonly backup: BackupReport }) {
         {word}
       </Badge>
       {running !== null && <Progress label={`Progress of backup ${name}`} value={running.fraction} />}
-      {running !== null && <p class="muted small">{sentence(progressText(running))}</p>}
+      {running !== null && <p class="muted small">{sentence(`it is ${progressText(running)}`)}</p>}
       {failure !== null && <p class="muted small break">{sentence(`The last run failed ${formatAgo(failure.at)}: ${failure.message}`)}</p>}
     </div>
   );

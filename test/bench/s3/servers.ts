@@ -45,7 +45,7 @@ async function freePorts(): Promise<number> {
 }
 
 /** A peer's directories and processes. The `TestPool` provides only the former, and cleans up if the benchmark is killed. */
-class Peer {
+export class Peer {
   readonly credentials = { accessKeyId: 'benchmark', secretAccessKey: randomBytes(20).toString('hex') };
 
   private constructor(
@@ -72,6 +72,19 @@ class Peer {
       await ended;
     });
     await log.close();
+  }
+
+  spawnMinio(directories: string, env: NodeJS.ProcessEnv = {}): Promise<void> {
+    return this.spawn('minio', ['server', '--address', `127.0.0.1:${this.port}`, directories], {
+      MINIO_UPDATE: 'off',
+      MINIO_BROWSER: 'off',
+      MINIO_CALLHOME_ENABLE: 'off',
+      // This lets the directories share the root file system.
+      MINIO_CI_CD: '1',
+      MINIO_ROOT_USER: this.credentials.accessKeyId,
+      MINIO_ROOT_PASSWORD: this.credentials.secretAccessKey,
+      ...env,
+    });
   }
 
   /** Waits until the server stores an object. SeaweedFS creates a bucket's volumes then. */
@@ -104,16 +117,7 @@ const minio: Server = {
   lacking: () => lacksS3Program('minio'),
   async start(t) {
     const peer = await Peer.create(t);
-    await peer.spawn('minio', ['server', '--address', `127.0.0.1:${peer.port}`, join(peer.place.root, 'disk{0...5}')], {
-      MINIO_UPDATE: 'off',
-      MINIO_BROWSER: 'off',
-      MINIO_CALLHOME_ENABLE: 'off',
-      // This lets the directories share the root file system.
-      MINIO_CI_CD: '1',
-      MINIO_STORAGE_CLASS_STANDARD: 'EC:2',
-      MINIO_ROOT_USER: peer.credentials.accessKeyId,
-      MINIO_ROOT_PASSWORD: peer.credentials.secretAccessKey,
-    });
+    await peer.spawnMinio(join(peer.place.root, 'disk{0...5}'), { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' });
     return peer.client();
   },
 };
