@@ -90,9 +90,10 @@ export class ControlAudit {
   }
 }
 
-/** A field that is undefined does not survive JSON. */
+/** A field that is undefined does not survive JSON. The verbs are compared first, because the bytes of a stream are costly to encode. */
 function isSame(expected: unknown, request: object): boolean {
-  return expected !== undefined && isDeepStrictEqual(JSON.parse(JSON.stringify(expected)), JSON.parse(JSON.stringify(request)));
+  if (fieldsOf(expected).verb !== fieldsOf(request).verb) return false;
+  return isDeepStrictEqual(JSON.parse(JSON.stringify(expected)), JSON.parse(JSON.stringify(request)));
 }
 
 /** A disk is named by its number, id or path. Numbers are never strings in JSON output. */
