@@ -1,9 +1,10 @@
 /** The receiving end of one transfer. It makes the directory a replica, spools the changes, and hands them over for publication. */
 import { must } from '../../base/assert.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { INODE_LOCK_FLAGS, INODE_ORDINARY_PATH, INODE_SOFT_RETENTION, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import type { Receipt } from '../../index/schema/replica-rows.js';
+import type { ChangeRecord } from '../api/change-codec.js';
 import type { Ino } from '../api/namespace.js';
 import type { Incoming, Received, ReceiveOptions } from '../api/replicas.js';
 import type { Snapshot } from '../api/snapshots.js';
@@ -17,7 +18,7 @@ import { type Admission, admit, checkPlace, checkUnchanged } from './admission.j
 import { discardReceipt } from './discarding.js';
 import { newCursor, Publication } from './publication.js';
 import { asReceiver, changeReceipt, putReplica, type ReceiverParts, receivingAt } from './receipts.js';
-import { newSpoolFile, spoolRow, SpoolWriter } from './spool.js';
+import { newSpoolFile, readRecords, spoolRow, SpoolWriter } from './spool.js';
 import { pathText } from './tree-states.js';
 
 /** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
@@ -38,6 +39,11 @@ function featuresOf(change: Change): OptionalFeature[] {
   const locks = bucket?.objectLock === true || (flags & INODE_LOCK_FLAGS) !== 0 || lockedUntilMs !== 0;
   const versions = bucket?.versioning !== undefined || (flags & (INODE_SOFT_RETENTION | INODE_ORDINARY_PATH)) !== 0 || version !== 0;
   return [...(locks ? ['locks' as const] : []), ...(versions ? ['versions' as const] : [])];
+}
+
+function addedInodes(change: Change | ChangeRecord): number {
+  if (change.kind === 'node') return change.base === change.id ? 0 : 1;
+  return change.kind === 'unlink' && change.isGone ? -1 : 0;
 }
 
 function checkSnapshotRoom({ snapshots }: ReceiverParts): void {
@@ -123,20 +129,51 @@ export class Receiver implements Incoming<Received> {
     const { base, discards } = await admit(metadataStore, options, found);
     // The check is repeated at the end, but a refusal should not wait for the whole stream.
     if (found !== undefined && base !== undefined && !discards) await checkUnchanged(parts, shown, found.ino, base);
-    return new Receiver(parts, options, await openReceipt(parts, options, found), host);
+    const receiver = new Receiver(parts, options, await openReceipt(parts, options, found), host);
+    await receiver.#countSpooled();
+    return receiver;
   }
 
-  async add(changes: readonly Change[]): Promise<void> {
+  /** A resumed transfer counts the inodes of its earlier attempts too, if a quota limits them. */
+  async #countSpooled(): Promise<void> {
+    const { metadataStore, clock, checkRunning } = this.parts;
+    const file = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.records);
+    if (metadataStore.quotas.room(file.quota).inodes === Infinity) return;
+    for (let at = 0; at < file.size; await clock.yield()) {
+      checkRunning();
+      for (const { record, bytes } of await readRecords(this.parts, file, at)) {
+        this.#inodes += addedInodes(record);
+        at += bytes;
+      }
+    }
+  }
+
+  async #checkInodes(): Promise<void> {
+    const { metadataStore } = this.parts;
+    const { quota } = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.data);
+    if (this.#inodes > metadataStore.quotas.room(quota).inodes) throw overQuota(quota, 'no more inodes');
+  }
+
+  /** Names the directory in the error of a quota. Nobody can delete files in a replica, as that error would advise. */
+  #explain = (thrown: unknown): never => {
+    if (!isErrno(thrown, 'EDQUOT')) throw thrown;
+    const message = `the transfer does not fit into ${pathText(this.options.path)}: ${asOperatingError(thrown).message}`;
+    return refuse('EDQUOT', message, 'Raise the limit in the receiving pool with "ostraka quota set".');
+  };
+
+  add(changes: readonly Change[]): Promise<void> {
+    return this.#add(changes).catch(this.#explain);
+  }
+
+  async #add(changes: readonly Change[]): Promise<void> {
     const { metadataStore, checkRunning } = this.parts;
     checkRunning();
     for (const change of changes) {
       for (const feature of featuresOf(change)) if (!metadataStore.features.has(feature)) await this.#gain(feature);
-      if (change.kind === 'node' && change.base !== change.id) this.#inodes++;
-      else if (change.kind === 'unlink' && change.isGone) this.#inodes--;
+      this.#inodes += addedInodes(change);
       await this.#spool.add(change);
     }
-    const { quota } = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.data);
-    if (this.#inodes > metadataStore.quotas.room(quota).inodes) throw overQuota(quota, 'no more inodes');
+    await this.#checkInodes();
   }
 
   #gain(feature: OptionalFeature): Promise<void> {
@@ -144,7 +181,7 @@ export class Receiver implements Incoming<Received> {
   }
 
   async finish(onProgress?: (fraction: number) => void): Promise<Received> {
-    await this.#spool.end();
+    await this.#spool.end().then(() => this.#checkInodes()).catch(this.#explain);
     const publication = Object.assign(new Publication(this.parts, this.directory), { onProgress });
     await this.host.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;
