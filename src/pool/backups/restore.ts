@@ -30,7 +30,8 @@ function choose(points: readonly PointReport[], { at = Infinity, point }: Restor
 export async function restore(site: Site, target: Target, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
   const into = stored(options.into);
   // A replica would take a later state of its source in place of its files.
-  if ((await site.replicas.at(into))?.holds !== undefined)
+  const { holds, receipt } = (await site.replicas.at(into)) ?? {};
+  if (holds !== undefined && receipt?.promotes !== true)
     refuse('ENOTEMPTY', `${shown(options.into)} is a replica`, 'Restore into a new directory.');
   const point = choose(await target.points(), options);
   const download = await target.download(point, options.path, options.accounts);
@@ -38,12 +39,19 @@ export async function restore(site: Site, target: Target, options: RestoreOption
   if (transfer.base !== undefined) refuse('EPROTO', 'the target offers only changes, and not the whole tree');
   const incoming = await site.replicas
     .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true })
-    .catch((thrown: unknown) => {
-      if (isErrno(thrown, 'ENOTEMPTY'))
-        refuse('ENOTEMPTY', `${shown(options.into)} is not empty`, 'Restore into a new directory, and move the files from there.');
-      throw thrown;
+    .catch(async (thrown: unknown) => {
+      if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
+      const isDone = (await site.states(options.into)).some(({ state }) => state.id === transfer.target.id);
+      const why = isDone ? ', because an earlier restore of this point is complete' : '';
+      return refuse('ENOTEMPTY', `${shown(options.into)} is not empty${why}`, 'Restore into a new directory, and move the files from there.');
     });
-  const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work);
-  const accountNotes = await site.importAccounts(transfer.source, await download.accounts(), options.accounts);
+  let accountNotes: string[] = [];
+  // After a crash the pool completes a publication by itself, and the command cannot be repeated. The accounts therefore come first.
+  const finish: typeof incoming.finish = async (onProgress) => {
+    accountNotes = await site.importAccounts(transfer.source, await download.accounts(), options.accounts);
+    return incoming.finish(onProgress);
+  };
+  const withAccounts = { position: incoming.position, add: incoming.add.bind(incoming), finish, close: () => incoming.close() };
+  const { snapshot, notes } = await pump(download.outgoing, withAccounts, 'receiving', work);
   return { into: shown(options.into), snapshot: snapshot.name, state_at: point.at, is_full: true, notes: [...notes, ...accountNotes] };
 }

@@ -56,7 +56,7 @@ export class Site implements SiteOptions {
     return (await import('../../replication/accounts.js')).exportAccounts(this.pool.namespace.objects.accounts);
   }
 
-  /** Returns notes. The files are published by now, so a failure is one of them. */
+  /** Returns notes. A failure is one of them, because it must not hold up the files. */
   async importAccounts(source: Uuid, accounts: Buffer | undefined, isWanted: boolean): Promise<string[]> {
     if (accounts === undefined) return isWanted ? ['The copy has no accounts, because the sender did not give --accounts.'] : [];
     if (!isWanted) return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
