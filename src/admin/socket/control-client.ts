@@ -35,7 +35,8 @@ export class ControlClient implements Client {
     this.#messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX);
     this.#receive().catch((thrown: unknown) => (isErrno(thrown, 'ECONNRESET') ? socket.destroy() : this.#fail(asOperatingError(thrown))));
     socket.on('error', (error) => {
-      this.#fail(asOperatingError(error));
+      // The close that follows a reset has the clearer message.
+      if (!isErrno(error, 'ECONNRESET')) this.#fail(asOperatingError(error));
     });
     this.#closed = new Promise((resolve) => {
       socket.on('close', () => {

@@ -181,7 +181,10 @@ export class Receiver implements Incoming<Received> {
   }
 
   async finish(onProgress?: (fraction: number) => void): Promise<Received> {
-    await this.#spool.end().then(() => this.#checkInodes()).catch(this.#explain);
+    await this.#spool
+      .end()
+      .then(() => this.#checkInodes())
+      .catch(this.#explain);
     const publication = Object.assign(new Publication(this.parts, this.directory), { onProgress });
     await this.host.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;

@@ -43,7 +43,11 @@ export async function restore(site: Site, target: Target, options: RestoreOption
       if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
       const isDone = (await site.states(options.into)).some(({ state }) => state.id === transfer.target.id);
       const why = isDone ? ', because an earlier restore of this point is complete' : '';
-      return refuse('ENOTEMPTY', `${shown(options.into)} is not empty${why}`, 'Restore into a new directory, and move the files from there.');
+      return refuse(
+        'ENOTEMPTY',
+        `${shown(options.into)} is not empty${why}`,
+        'Restore into a new directory, and move the files from there.',
+      );
     });
   let accountNotes: string[] = [];
   // After a crash the pool completes a publication by itself, and the command cannot be repeated. The accounts therefore come first.
