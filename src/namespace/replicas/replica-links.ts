@@ -20,6 +20,14 @@ import { inconsistent, type ReceiverParts } from './receipts.js';
 /** Its directory is an inode of this pool. */
 export type LocalPlace = NamePlace | VersionPlace;
 
+const NEVER: Time = { seconds: 0, nanoseconds: 0 };
+/** New rows are copied from this one, because spreading several objects took a quarter of a receiver's time. */
+const EMPTY_ROW = draftOf({
+  ...{ ino: 0, mode: 0, size: 0, links: 0, nextCookie: 0, etag: '', version: 0, lockedUntilMs: 0 },
+  ...{ uid: 0, gid: 0, rdev: 0, allocatedBytes: 0, generation: 0, flags: 0, parent: 0, cookie: 0, quota: 0, changes: 0 },
+  ...{ atime: NEVER, mtime: NEVER, ctime: NEVER, btime: NEVER },
+});
+
 export class ReplicaLinks {
   /** @param holding the holding directory, or 0 until one is needed */
   constructor(
@@ -43,10 +51,11 @@ export class ReplicaLinks {
   newRow(mode: number, size: number, now: Time): InodeRow {
     const isDir = isDirectory(mode);
     this.change.count(1, 0);
-    const none = { uid: 0, gid: 0, rdev: 0, allocatedBytes: 0, generation: 0, flags: 0, parent: 0, cookie: 0, quota: 0, changes: 0 };
-    const times = { atime: now, mtime: now, ctime: now, btime: now };
-    const own = { ino: this.change.newIno(), mode, size, links: isDir ? 2 : 0, nextCookie: isDir ? FIRST_COOKIE : 0 };
-    return draftOf({ ...own, ...none, ...times, etag: '', version: 0, lockedUntilMs: 0 });
+    const row = draftOf(EMPTY_ROW);
+    [row.ino, row.mode, row.size] = [this.change.newIno(), mode, size];
+    row.atime = row.mtime = row.ctime = row.btime = now;
+    if (isDir) [row.links, row.nextCookie] = [2, FIRST_COOKIE];
+    return row;
   }
 
   /** Returns the inode at a place, 0 for a delete marker, or undefined if the place is free. */
