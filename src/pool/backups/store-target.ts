@@ -56,9 +56,12 @@ export class StoreTarget implements Target {
   async expire({ transfer, keep, expiresOthers }: Delivery): Promise<Delivered> {
     const all = await this.store.points();
     const own = all.filter(({ source }) => expiresOthers || source === transfer.source);
-    const { removedPoints, retainedPoints } = await this.store.expire(expiredPoints(keep, own, ({ state }) => state.createdSeconds));
+    const { removedPoints, retainedPoints, vanishedPoints } = await this.store.expire(
+      expiredPoints(keep, own, ({ state }) => state.createdSeconds),
+    );
     const notes =
       retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that --keep does not ask for.`];
+    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the store.`);
     if (keep !== undefined && own.length < all.length)
       notes.push(
         `The store keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
@@ -77,11 +80,17 @@ export class StoreTarget implements Target {
     const { gauge } = this.options;
     const newest = (await this.store.points()).slice(-1);
     const { points, damagedPoints, readBytes, problems } = await this.store.check({
-      points: latest ? newest : undefined,
+      onlyNewest: latest,
       readsData: !quick,
       onProgress: (done, total) => gauge.mirror({ done_bytes: done, total_bytes: total, fraction: total === 0 ? null : done / total }),
     });
-    return { points, read_bytes: readBytes, problems, isNewestDamaged: newest.some(({ number }) => damagedPoints.includes(number)) };
+    const summary = damagedPoints.length === 0 ? [] : [`These points do not restore completely: ${damagedPoints.join(', ')}.`];
+    return {
+      points,
+      read_bytes: readBytes,
+      problems: [...problems, ...summary],
+      isNewestDamaged: newest.some(({ number }) => damagedPoints.includes(number)),
+    };
   }
 
   async close(): Promise<void> {

@@ -1,9 +1,9 @@
 /**
  * The interface of a backup store: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the format.
  *
- * An address is that of a disk in a store (../../disk/s3/address.ts). Key derivation blocks
- * the thread, so the work is divided. The daemon reads the header (`readStoreHeader`). The command makes or opens a key slot (keys.ts), and
- * gives the daemon only the master key, with which the daemon creates or opens the store (open-store.ts).
+ * An address is that of a disk in a store (../../disk/s3/address.ts). Key derivation blocks the thread, so the work is divided. The daemon
+ * reads the header (`readStoreHeader`). The command makes or opens a key slot (keys.ts), and gives the daemon only the master key, with
+ * which the daemon creates or opens the store (open-store.ts).
  */
 import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
@@ -20,7 +20,7 @@ export const storeHeaderSchema = v.object({
   format: v.literal('ostraka-backup'),
   version: integer(1),
   id: uuid,
-  /** Shows whether a master key is this store's. */
+  /** Shows whether a master key is this store's, and whether the slots are those that were written. */
   keyCheck: macSchema,
   slots: v.pipe(v.array(keySlotSchema), v.maxLength(KEY_SLOTS_MAX)),
 });
@@ -64,6 +64,8 @@ export interface Expired {
   readonly removedPoints: number;
   /** The points that Object Lock still retains. They stay listed, and can be restored. */
   readonly retainedPoints: number;
+  /** The points whose records someone else has deleted. `check` reports them until an expiry counts them here. */
+  readonly vanishedPoints: number;
   readonly freedBytes: number;
   /** What was uploaded again to free sparse packs. */
   readonly rewrittenBytes: number;
@@ -72,8 +74,8 @@ export interface Expired {
 }
 
 export interface CheckOptions {
-  /** The default is all points. */
-  readonly points?: readonly Point[] | undefined;
+  /** Checks only the newest point, and the damaged records after it. The default is all points. */
+  readonly onlyNewest?: boolean | undefined;
   /** If it is false, the check reads only the trees, and sees that the packs exist. The default is true. */
   readonly readsData?: boolean | undefined;
   /** Counts the stored bytes, and an estimate for the trees. */
@@ -100,7 +102,10 @@ export interface BackupStore {
   points(): Promise<Point[]>;
   /** Returns the transfer that was interrupted last. `incoming` continues an equal one, and discards it for any other. */
   interrupted(): Promise<Transfer | undefined>;
-  /** @throws OperatingError ESTALE unless a point from the same pool has the base; EALREADY if one has the target */
+  /**
+   * The transfer fails with ESTALE if it finds its base damaged.
+   * @throws OperatingError ESTALE unless a point from the same pool has the base; EALREADY if one has the target
+   */
   incoming(transfer: Transfer, options?: IncomingOptions): Promise<Incoming<Point>>;
   /**
    * Sends a point without a base. `path` lies within the point's tree. For a file, the tree is its directory with that entry alone.

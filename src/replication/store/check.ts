@@ -1,14 +1,24 @@
 /** Proves that points restore. It reads every range that they need once, and then walks each point as a restore does. */
 import { inParallel } from '../../base/async/in-parallel.js';
 import { DecodeError } from '../../base/data/bytes.js';
-import type { Checked, CheckOptions } from './api.js';
+import type { Checked, CheckOptions, StoreHeader } from './api.js';
 import { readsOf } from './expiry.js';
 import { headerProblems } from './header.js';
 import { DAMAGED_PACKS_MAX, PROBLEMS_MAX, READ_BYTES, READING_BYTES_MAX, REQUESTS_MAX } from '../limits.js';
 import { expectedPoints, type Manifest, recordKey } from './log.js';
 import { Marks } from './marks.js';
 import { readAccounts } from './outgoing.js';
-import { addRange, covers, eachRange, type Extent, listPacks, type PackId, type Ranges, rank } from './packs/pack-format.js';
+import {
+  addRange,
+  covers,
+  eachRange,
+  type Extent,
+  listPacks,
+  type PackId,
+  type PackObject,
+  type Ranges,
+  rank,
+} from './packs/pack-format.js';
 import type { StoreParts } from './parts.js';
 import { PointWalk } from './point-walk.js';
 
@@ -25,6 +35,7 @@ export class Check {
 
   constructor(
     private readonly store: StoreParts,
+    private readonly header: StoreHeader,
     private readonly options: CheckOptions,
   ) {}
 
@@ -32,9 +43,12 @@ export class Check {
     const { objects, log } = this.store;
     const before = objects.traffic.fetchedBytes;
     const state = await log.load();
-    const numbers = this.options.points?.map(({ number }) => number) ?? expectedPoints(state);
+    const first = this.options.onlyNewest === true ? ([...state.points.keys()].at(-1) ?? 0) : 0;
+    const numbers = [...new Set([...expectedPoints(state), ...state.points.keys()])]
+      .filter((number) => number >= first)
+      .sort((a, b) => a - b);
     const manifests = numbers.flatMap((number) => state.points.get(number) ?? []);
-    for (const problem of await headerProblems(objects)) this.#report(problem);
+    for (const problem of await headerProblems(objects, this.header)) this.#report(problem);
     for await (const page of listPacks(objects)) for (const { generations } of page) this.#totalBytes += generations[0]?.bytes ?? 0;
     for (const { tree } of manifests) this.#totalBytes += tree.nodes * NODE_BYTES;
     const roots = manifests.map(({ tree }) => tree.root);
@@ -74,17 +88,25 @@ export class Check {
     for await (const page of listPacks(this.store.objects))
       await inParallel(page, width, async ({ id, generations }) => {
         if (!marks.isInPass(id)) return;
-        await this.#checkPack(id, unseen.get(id));
+        await this.#checkPack(id, unseen.get(id), generations);
         unseen.delete(id);
         this.#advance(generations[0]?.bytes ?? 0);
       });
-    await inParallel([...unseen], width, ([id, needed]) => this.#checkPack(id, needed));
+    await inParallel([...unseen], width, ([id, needed]) => this.#checkPack(id, needed, []));
   }
 
-  async #checkPack(id: PackId, needed: Ranges | undefined): Promise<void> {
+  async #checkPack(id: PackId, needed: Ranges | undefined, listed: readonly PackObject[]): Promise<void> {
     if (needed === undefined) return;
-    const { packs } = this.store;
-    const kept = (await packs.find(id).catch(this.#note))?.ranges;
+    const { packs, objects } = this.store;
+    const pack = await packs.find(id).catch(this.#note);
+    const kept = pack?.ranges;
+    if (
+      pack !== undefined &&
+      listed.some(({ key, bytes }) => key === pack.object.key && bytes < pack.indexBytes + (pack.offsets.at(-1) ?? 0))
+    ) {
+      this.#note(objects.damage(pack.object.key, 'was cut short'));
+      for (const [start, end] of eachRange(needed)) this.#addDamage({ pack: id, offset: start, bytes: end - start });
+    }
     for (const [start, end] of eachRange(needed))
       if (kept === undefined || !covers(kept, start, end)) {
         if (kept !== undefined) this.#report(`the pack ${id} no longer holds data that is needed`);

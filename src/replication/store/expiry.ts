@@ -7,7 +7,7 @@ import { asOperatingError, isErrno, type OperatingError } from '../../base/error
 import { MiB } from '../../base/limits.js';
 import type { Expired, Point } from './api.js';
 import * as limits from '../limits.js';
-import { expectedPoints, type LogRecord, type LogState, recordKey } from './log.js';
+import { expectedPoints, type LogRecord, type LogState, missingPoints, recordKey } from './log.js';
 import { Marks } from './marks.js';
 import type { StoredObject } from './packs/objects.js';
 import {
@@ -42,7 +42,7 @@ export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Exten
 }
 
 export class Expiry {
-  readonly #result = { removedPoints: 0, retainedPoints: 0, freedBytes: 0, rewrittenBytes: 0, retainedBytes: 0 };
+  readonly #result = { removedPoints: 0, retainedPoints: 0, vanishedPoints: 0, freedBytes: 0, rewrittenBytes: 0, retainedBytes: 0 };
   /** A pack that cannot be rewritten does not hold up the others. */
   #failure: OperatingError | undefined;
 
@@ -53,24 +53,38 @@ export class Expiry {
   ) {}
 
   async run(points: readonly Point[]): Promise<Expired> {
-    const wasFull = await this.#remove(await this.store.log.load(), points);
-    let state = await this.store.log.load();
+    const wasFull = await this.#remove(await this.#load(), points);
+    let state = await this.#load();
     if (!wasFull && !this.#isDue(state)) return this.#result;
     const [damaged] = state.damaged;
     if (damaged !== undefined) {
       const hint = 'Put the object back if you have a copy, or else delete it.';
       throw this.store.objects.failure('EBADMSG', `no space is freed while the backup's object ${recordKey(damaged)} is damaged`, hint);
     }
-    if (state.head?.checkpoint?.run !== undefined && (await this.#note(state, {}))) state = await this.store.log.load();
-    await this.#sweep(state);
-    const garbage = this.#result.retainedBytes > 0 ? 'expired' : 'none';
+    if (state.head?.checkpoint?.run !== undefined && (await this.#note(state, {}))) state = await this.#load();
+    await this.#sweep(state).catch(async (thrown: unknown) => {
+      // The sweep of another writer looks like damage.
+      if (isErrno(thrown, 'EBADMSG') || isErrno(thrown, 'EEXIST')) await this.store.log.assertLast(state.last);
+      throw thrown;
+    });
+    const garbage = this.#result.retainedBytes > 0 || this.#failure?.code === 'ENOSPC' ? 'expired' : 'none';
     await this.#note(state, {
       garbage,
       sweptSeconds: this.store.clock.now().seconds,
-      ...(wasFull && { points: [...state.points.keys()] }),
+      ...(wasFull && { points: expectedPoints(state).filter((number) => state.objects.has(number)) }),
     });
     if (this.#failure !== undefined) throw this.#failure;
     return this.#result;
+  }
+
+  /** A sweep deletes the data of a point that it does not see, so it does not take a listing's word that one is gone. */
+  async #load(): Promise<LogState> {
+    const { log, objects } = this.store;
+    const state = await log.load();
+    await inParallel(missingPoints(state).map(recordKey), limits.REQUESTS_MAX, async (key) => {
+      if ((await objects.read({ key }, 0, 1)) !== undefined) throw objects.unlisted(key);
+    });
+    return state;
   }
 
   /** Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the store is full. */
@@ -98,7 +112,8 @@ export class Expiry {
     );
     this.#result.retainedPoints = wanted.size - free.size;
     if (free.size === 0) return false;
-    const kept = [...state.points.keys(), ...state.damaged].filter((number) => !free.has(number));
+    const kept = expectedPoints(state).filter((number) => state.objects.has(number) && !free.has(number));
+    this.#result.vanishedPoints = missingPoints(state).length;
     const isNoted = await this.#note(state, { points: kept, garbage: state.head?.garbage === 'leftovers' ? 'leftovers' : 'expired' });
     // The highest number must stay in use.
     const records = [...state.objects].filter(([number]) => free.has(number) && (isNoted || number !== state.last));
@@ -131,19 +146,39 @@ export class Expiry {
     await inParallel(superseded, limits.REQUESTS_MAX, async ([, object]) => void (await store.objects.delete(object)));
     for await (const marks of Marks.passes(store, roots, { marksMax: this.marksMax })) {
       const sparse: { readonly pack: ListedPack; readonly current: PackObject }[] = [];
+      const unseen = new Set(marks.packs.keys());
       for await (const page of listPacks(store.objects)) {
+        for (const { id } of page) unseen.delete(id);
         const packs = page.filter(({ id }) => marks.isInPass(id) && runOf(id) < activeRun);
         await inParallel(packs, limits.REQUESTS_MAX, async (pack) => {
           const needed = marks.packs.get(pack.id);
-          const current = needed && (await currentGeneration(store, pack.generations, needed));
+          const current = needed && (await this.#survivor(pack, needed));
           for (const older of pack.generations) if (older.generation < (current?.generation ?? Infinity)) await this.#delete(older);
           if (needed !== undefined && current !== undefined && (await this.#isSparse(current, needed).catch(this.#postpone)))
             sparse.push({ pack, current });
         });
       }
+      const [missing] = unseen;
+      if (missing !== undefined) this.#failure ??= store.objects.damage(packKey(missing, 0), 'is missing');
       await inParallel(sparse, limits.UPLOADS_MAX, ({ pack, current }) =>
         this.#rewrite(pack, current, marks.packs.get(pack.id) ?? []).catch(this.#postpone),
       );
+    }
+  }
+
+  /** Returns the generation that replaces the older ones. Under Object Lock they stay for weeks, and every sweep would read it again. */
+  async #survivor({ id, generations }: ListedPack, needed: Ranges): Promise<PackObject> {
+    const { packs, objects } = this.store;
+    const current = await currentGeneration(this.store, generations, needed);
+    const [oldest = current] = generations;
+    if (current === oldest || objects.protection.retention !== undefined) return current;
+    try {
+      const pack = await packs.open(current);
+      for (const extents of readsOf(id, needed)) await packs.readFrom(pack, extents);
+      return current;
+    } catch (thrown) {
+      if (!isErrno(thrown, 'EBADMSG')) throw thrown;
+      return oldest;
     }
   }
 

@@ -1,5 +1,6 @@
 /** Reads and writes the header of a store. Nothing can be restored without its key slot, so the store has two copies. */
 import { Buffer } from 'node:buffer';
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { integer, text } from '../../base/data/schemas.js';
 import { isErrno } from '../../base/errors.js';
@@ -73,13 +74,15 @@ export async function completeHeader(objects: Objects, header: StoreHeader): Pro
   for (const key of KEYS) if (!present.includes(key)) await objects.create(key, [Buffer.from(`${line}\n${digestOf(line)}\n`)]);
 }
 
-/** Returns a sentence for each copy that is missing or damaged. */
-export async function headerProblems(objects: Objects): Promise<string[]> {
+/** Returns a sentence for each copy that is missing, or is not this header. */
+export async function headerProblems(objects: Objects, header: StoreHeader): Promise<string[]> {
   const [copies, problems] = [await headerObjects(objects), [] as string[]];
   for (const key of KEYS) {
     const copy = copies.find((each) => each.key === key);
-    if (copy === undefined || (await readCopy(objects, copy)) === undefined)
-      problems.push(`${key}, one of the two copies of the header, is ${copy === undefined ? 'missing' : 'damaged'}`);
+    const what = `${key}, one of the two copies of the header, is`;
+    if (copy === undefined) problems.push(`${what} missing; the next run writes it again`);
+    else if (!isDeepStrictEqual(await readCopy(objects, copy), header))
+      problems.push(`${what} damaged; delete it, and the next run writes it again`);
   }
   return problems;
 }

@@ -21,6 +21,9 @@ import {
 import type { IncomingOptions, Point } from './api.js';
 import * as limits from '../limits.js';
 import { type Checkpoint, expectedPoints, type LogRecord, type Manifest, type Tree } from './log.js';
+import { isComplete } from './marks.js';
+import type { Objects } from './packs/objects.js';
+import { runPrefix } from './packs/pack-format.js';
 import { PackWriter, Pending } from './packs/pack-writer.js';
 import { pointOf, type StoreParts } from './parts.js';
 import { retainPoint } from './retention.js';
@@ -34,6 +37,14 @@ interface Begun {
   readonly checkpoint: Checkpoint & { readonly run: number };
   /** Until when the packs of earlier runs are known to be retained. */
   readonly retainedUntilSeconds: number;
+  /** The packs that already had this run's number. Numbers repeat in a store that has returned to an earlier state. */
+  readonly foundBytes: number;
+}
+
+async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
+  let sum = 0;
+  for await (const page of objects.pages(prefix)) for (const { bytes } of page) sum += bytes;
+  return sum;
 }
 
 const identityOf = ({ source, base, target }: Transfer): unknown => [source, base?.id, target.id];
@@ -46,12 +57,18 @@ export async function beginIncoming(store: StoreParts, transfer: Transfer, optio
     throw store.objects.failure('EALREADY', `the backup already has the snapshot "${transfer.target.name}"`);
   // The ids of nodes are those of one pool.
   const [number, base] =
-    points.find(([, { transfer: known }]) => known.target.id === transfer.base?.id && known.source === transfer.source) ?? [];
+    points.find(
+      ([each, { transfer: known }]) =>
+        known.target.id === transfer.base?.id && known.source === transfer.source && head?.points.includes(each),
+    ) ?? [];
   const stale = store.objects.failure('ESTALE', `the backup lacks the snapshot "${transfer.base?.name ?? ''}"`, 'Send a whole copy.');
   if (transfer.base !== undefined && base === undefined) throw stale;
   const tree = base?.tree ?? { root: '', top: 0, nodes: 0, bytes: 0 };
   const interrupted = head?.checkpoint;
-  const resumed = interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
+  const isSame = interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
+  // No check reads a checkpoint, and its packs may have gone since.
+  const resumed = isSame && (await isComplete(store, interrupted.tree.root));
+  if (isSame && !resumed && !(await isComplete(store, tree.root))) throw stale;
   const from = resumed ? interrupted : { baseRoot: tree.root, tree, position: START, node: 0, base: 0, addedBytes: 0 };
   const checkpoint = { ...from, transfer, run: last + 1 };
   const record: LogRecord = {
@@ -63,7 +80,9 @@ export async function beginIncoming(store: StoreParts, transfer: Transfer, optio
   const present = await store.log.append(last, record);
   // A sweep that has missed this record may have freed the base.
   if (number !== undefined && !present.has(number)) throw stale;
-  return new StoreIncoming(store, { record, checkpoint, retainedUntilSeconds: resumed ? 0 : (base?.retainedUntilSeconds ?? 0) }, options);
+  const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
+  const retainedUntilSeconds = resumed ? 0 : (base?.retainedUntilSeconds ?? 0);
+  return new StoreIncoming(store, { record, checkpoint, retainedUntilSeconds, foundBytes }, options);
 }
 
 class StoreIncoming implements Incoming<Point> {
@@ -103,9 +122,16 @@ class StoreIncoming implements Incoming<Point> {
   async add(changes: readonly Change[]): Promise<void> {
     assert(this.#isOpen, 'the transfer is open');
     this.#isOpen = false;
-    await this.#add(changes).catch(this.store.rethrow);
+    await this.#add(changes).catch(this.#rethrow);
     this.#isOpen = true;
   }
+
+  /** A damaged base must not stop all later backups. */
+  readonly #rethrow = (thrown: unknown): never => {
+    const error = this.store.failureOf(thrown);
+    if (error.code !== 'EBADMSG' || this.begun.checkpoint.baseRoot === '') throw error;
+    throw this.store.objects.failure('ESTALE', `the base of the transfer is damaged: ${error.message}`, 'Send a whole copy.');
+  };
 
   async #add(changes: readonly Change[]): Promise<void> {
     await this.store.pause();
@@ -144,7 +170,7 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   #refuse(what: string): never {
-    throw this.store.objects.failure('EBADMSG', `the changes of the transfer are inconsistent: ${what}`);
+    throw this.store.objects.failure('EPROTO', `the changes of the transfer are inconsistent: ${what}`);
   }
 
   #addStructure(change: StructureChange): void {
@@ -267,6 +293,10 @@ class StoreIncoming implements Incoming<Point> {
   async finish(onProgress?: (fraction: number) => void): Promise<Point> {
     assert(this.#isOpen, 'the transfer is open');
     this.#isOpen = false;
+    return this.#finish(onProgress).catch(this.#rethrow);
+  }
+
+  async #finish(onProgress?: (fraction: number) => void): Promise<Point> {
     if (this.#top === 0) this.#refuse('the tree has no top');
     const { accounts } = this.options;
     const { checkpoint, record } = this.begun;
@@ -277,10 +307,8 @@ class StoreIncoming implements Incoming<Point> {
       this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#data.append(accounts) });
     await inParallel([() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))], 2, (step) => step());
     onProgress?.(0.5);
-    const { root } = this.#tree;
-    const retainedUntilSeconds = await retainPoint(this.store, root, checkpoint.run, this.begun.retainedUntilSeconds).catch(
-      this.store.rethrow,
-    );
+    await this.#confirmPacks();
+    const retainedUntilSeconds = await retainPoint(this.store, this.#tree.root, checkpoint.run, this.begun.retainedUntilSeconds);
     const point: Manifest = {
       transfer: checkpoint.transfer,
       tree: this.#tree,
@@ -294,6 +322,16 @@ class StoreIncoming implements Incoming<Point> {
     await this.#append({ point, garbage, checkpoint: undefined, points: [...record.points, this.#last + 1] });
     onProgress?.(1);
     return pointOf(this.#last, point);
+  }
+
+  /** The store may have returned to an earlier state during the transfer. */
+  async #confirmPacks(): Promise<void> {
+    const { objects } = this.store;
+    const prefix = runPrefix(this.begun.checkpoint.run);
+    if ((await bytesUnder(objects, prefix)) - this.begun.foundBytes >= this.#data.uploadedBytes + this.#treePacks.uploadedBytes) return;
+    // The sweep of another writer is the likelier cause.
+    await this.store.log.assertLast(this.#last);
+    throw objects.unlisted(`a pack in ${prefix}`);
   }
 
   async close(): Promise<void> {

@@ -16,7 +16,7 @@ export async function newStoreKey(
 ): Promise<{ readonly header: StoreHeader; readonly key: StoreKey }> {
   const id = newUuid(environment.random);
   const described = (key: StoreKey, slots: StoreHeader['slots']): { header: StoreHeader; key: StoreKey } => {
-    const { keyCheck } = new Sealer(key, environment.random);
+    const keyCheck = new Sealer(key, environment.random).keyCheck(slots);
     return { header: { format: 'ostraka-backup', version: FORMAT_VERSION, id, keyCheck, slots }, key };
   };
   if (secret === 'unencrypted') return described({ store: id }, []);

@@ -73,10 +73,18 @@ export interface LogState {
 
 export const recordKey = (number: number): string => `log/${String(number).padStart(10, '0')}`;
 
-/** Returns the points that the next record must list. */
-export function expectedPoints({ head, points, damaged }: LogState): number[] {
-  return [...new Set([...(head?.points ?? []), ...points.keys(), ...damaged])].sort((a, b) => a - b);
+/**
+ * Returns the points that the next record must list. A point that the newest record does not list stays unlisted: either its removal has
+ * begun, or its manifest has arrived after another writer took over. It can be restored, but is never the base of a transfer.
+ */
+export function expectedPoints({ head, damaged }: LogState): number[] {
+  return [...new Set([...(head?.points ?? []), ...damaged])].sort((a, b) => a - b);
 }
+
+/** Returns the points that should exist, but have no record. */
+export const missingPoints = (state: LogState): number[] => expectedPoints(state).filter((number) => !state.objects.has(number));
+
+const lastOf = (listed: ReadonlyMap<number, StoredObject>): number => [...listed.keys()].at(-1) ?? 0;
 
 export class Log {
   /** A record never changes. Only the manifest of each is kept, or undefined if it has none. */
@@ -116,11 +124,8 @@ export class Log {
       }
       const unknown = [...objects].filter(([number]) => !this.#known.has(number));
       if ((await inParallel(unknown, REQUESTS_MAX, ([number, object]) => this.#read(number, object))).includes(false)) continue;
-      const [numbers, points] = [[...objects.keys()], new Map<number, Manifest>()];
-      for (const number of numbers) {
-        const manifest = this.#known.get(number);
-        if (manifest !== undefined) points.set(number, manifest);
-      }
+      const numbers = [...objects.keys()];
+      const points = this.#pointsAmong(numbers);
       const [last = 0, { number: newest = 0, record } = {}] = [numbers.at(-1), this.#head];
       const damaged = numbers.filter((number) => !this.#known.has(number) && (number > newest || record?.points.includes(number)));
       return { last, head: record && (newest === last ? record : { ...record, checkpoint: undefined }), points, damaged, objects };
@@ -128,20 +133,36 @@ export class Log {
     throw this.#busy();
   }
 
+  /** It leaves out a manifest that has arrived after its transfer was repeated, because a sweep may have deleted its packs. */
+  #pointsAmong(numbers: readonly number[]): Map<number, Manifest> {
+    const listed = new Set(this.#head?.record.points);
+    const states = new Set(numbers.map((number) => listed.has(number) && this.#known.get(number)?.transfer.target.id));
+    const points = new Map<number, Manifest>();
+    for (const number of numbers) {
+      const manifest = this.#known.get(number);
+      if (manifest !== undefined && (listed.has(number) || !states.has(manifest.transfer.target.id))) points.set(number, manifest);
+    }
+    return points;
+  }
+
   #busy(): OperatingError {
     const hint = 'Nothing was lost. Let only one pool write to this address, and run the backup again.';
     return this.objects.failure('EBUSY', 'another writer has changed the backup meanwhile', hint);
   }
 
+  /** @throws OperatingError EBUSY */
+  async assertLast(last: number): Promise<void> {
+    if (lastOf(await this.#list()) !== last) throw this.#busy();
+  }
+
   /**
-   * Creates the record after `last`, and deletes the one that it supersedes. Returns the records that exist afterwards.
+   * Creates the record after `last`, and deletes those that it supersedes. Returns the records that exist afterwards.
    * @throws OperatingError EBUSY if `last` is no longer the last
    */
   async append(last: number, record: LogRecord): Promise<ReadonlyMap<number, StoredObject>> {
     const [number, key] = [last + 1, recordKey(last + 1)];
-    const lastOf = (listed: ReadonlyMap<number, StoredObject>): number => [...listed.keys()].at(-1) ?? 0;
     // Some stores ignore the condition of a write.
-    if (lastOf(await this.#list()) !== last) throw this.#busy();
+    await this.assertLast(last);
     await this.objects.create(key, [await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)))]).catch((thrown: unknown) => {
       throw isErrno(thrown, 'EEXIST') ? this.#busy() : thrown;
     });
@@ -154,16 +175,12 @@ export class Log {
       if (own !== undefined) await this.objects.delete(own);
       throw this.#busy();
     }
+    if (!listed.has(number)) throw this.objects.unlisted(key);
     this.#learn(number, record);
-    const previous = listed.get(last);
-    // The next sweep deletes it otherwise.
-    if (previous !== undefined && this.isSuperseded(last) && this.objects.protection.retention === undefined)
-      await this.objects.delete(previous).catch(ignoreFailure);
+    // Under Object Lock, a later sweep deletes them.
+    if (this.objects.protection.retention !== undefined) return listed;
+    const superseded = [...listed].filter(([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined);
+    await inParallel(superseded, REQUESTS_MAX, ([, object]) => this.objects.delete(object)).catch(ignoreFailure);
     return listed;
-  }
-
-  /** Whether a record is known to be neither a point nor the newest. */
-  isSuperseded(number: number): boolean {
-    return number < (this.#head?.number ?? 0) && this.#known.has(number) && this.#known.get(number) === undefined;
   }
 }

@@ -1,9 +1,10 @@
 /** Finds the ranges of packs that some trees need. If they do not fit in memory, it divides the packs among several passes. */
 import { Buffer } from 'node:buffer';
 import { inParallel } from '../../base/async/in-parallel.js';
+import { isErrno } from '../../base/errors.js';
 import { MARKS_MAX, PACK_MARKS, REQUESTS_MAX, VISITED_MAX } from '../limits.js';
 import type { StoreParts } from './parts.js';
-import { addRange, type Extent, type PackId, type Ranges } from './packs/pack-format.js';
+import { addRange, type Extent, listPacks, type PackId, type Ranges } from './packs/pack-format.js';
 import { decodePiece, kindOf, ROW } from './rows.js';
 import { extentOf, type NodeRef, type TreeNode } from './tree.js';
 
@@ -76,6 +77,21 @@ export class Marks {
       this.#count -= PACK_MARKS + (this.#packs.get(id)?.length ?? 0) / 2;
       this.#packs.delete(id);
     }
+  }
+}
+
+/** Whether a tree can be read, and all the packs that it needs exist. */
+export async function isComplete(store: StoreParts, root: NodeRef): Promise<boolean> {
+  try {
+    for await (const marks of Marks.passes(store, [root])) {
+      let found = 0;
+      for await (const page of listPacks(store.objects)) found += page.filter(({ id }) => marks.packs.has(id)).length;
+      if (found < marks.packs.size) return false;
+    }
+    return true;
+  } catch (thrown) {
+    if (!isErrno(store.failureOf(thrown), 'EBADMSG')) throw thrown;
+    return false;
   }
 }
 

@@ -40,7 +40,8 @@ export async function openStore(options: StoreOptions, key: StoreKey, connect: C
     if (header === undefined) throw objects.failure('ENOENT', 'there is no backup at this address', 'Check the bucket and the prefix.');
     if (header.id !== key.store)
       throw objects.failure('EXDEV', 'the address now holds another backup', 'Check the address, or remove the backup and add it again.');
-    if (header.keyCheck !== sealer.keyCheck) throw objects.failure('EACCES', 'wrong key for this backup');
+    if (header.keyCheck !== sealer.keyCheck(header.slots))
+      throw objects.failure('EACCES', 'wrong key for this backup, or its header was altered');
     return storeOf(() => new StoreParts(objects, sealer, options.clock, options.random), header);
   } catch (thrown) {
     objects.close();
@@ -68,7 +69,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader): BackupStore {
     outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
-    check: (options = {}) => new Check(newParts(), options).run().catch(rethrow),
+    check: (options = {}) => new Check(newParts(), header, options).run().catch(rethrow),
     close: () => objects.close(),
   };
 }

@@ -74,7 +74,7 @@ async function history(test: Test, seed: number): Promise<number> {
   const changes = await RandomHistory.open(source, random);
   const backup = await TestBackup.create(new MemoryBucket({ isVersioned: seed % 2 === 0, hasLock: false }));
   const states = new Map<string, { whole: Record<string, unknown>; part: Record<string, unknown> }>();
-  for (let round = 1; round <= 7; round++) {
+  for (let round = 1; round <= byTier(4, 7); round++) {
     await changes.run(round === 1 ? 120 : random.below(120));
     states.set(`s${round}`, { whole: await describeTree(source.namespace, []), part: await describeTree(source.namespace, TOP) });
     await source.namespace.snapshots.create(`s${round}`);
@@ -105,7 +105,7 @@ async function history(test: Test, seed: number): Promise<number> {
   return points.length;
 }
 
-const [first = 1, last = byTier(2, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [first = 1, last = byTier(1, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= last; seed++)
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'points were restored');

@@ -1,4 +1,5 @@
 /** A bucket in memory. It can be full, keep versions and retain them, and a client can die at any request, before or after its effect. */
+import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Protection, VersionedClient } from '../../../src/disk/s3/versioned-client.js';
 
@@ -19,9 +20,32 @@ export class MemoryBucket {
   pageKeys = 7;
   /** Runs before each request, and may delay or fail it. */
   onRequest: (request: string) => Promise<void> | void = () => undefined;
+  /** Runs after the effect of each request, and may fail it. */
+  onAnswer: (request: string) => void = () => undefined;
+  /** The listings leave these keys out. */
+  readonly hidden = new Set<string>();
   #versions = 0;
 
   constructor(readonly protection: Protection = { isVersioned: false, hasLock: false }) {}
+
+  copy(): MemoryBucket {
+    const copy = new MemoryBucket(this.protection);
+    for (const [key, versions] of this.objects)
+      copy.objects.set(
+        key,
+        versions.map((version) => ({ ...version })),
+      );
+    [copy.nowSeconds, copy.#versions] = [this.nowSeconds, this.#versions];
+    return copy;
+  }
+
+  /** Changes one bit of an object in place. */
+  rot(key: string, offset = -1): void {
+    const version = must(this.objects.get(key)?.[0], key);
+    const content = (version.content = Buffer.from(version.content ?? ''));
+    const at = offset < 0 ? content.length + offset : offset;
+    content.writeUInt8(content.readUInt8(at) ^ 1, at);
+  }
 
   keys(prefix = ''): string[] {
     return [...this.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
@@ -66,6 +90,7 @@ export class MemoryBucket {
       const result = life > 0 ? effect() : undefined;
       if (life < 1) throw new OperatingError('ENOTCONN', 'the client has died');
       this.requests.push(name);
+      this.onAnswer(name);
       return result as T;
     };
     const versionsOf = (prefix: string) =>
@@ -96,7 +121,7 @@ export class MemoryBucket {
       delete: (keys) => request(`DELETE ${keys.join()}`, () => keys.forEach((key) => this.set(key, undefined))),
       list: ({ prefix, token = '' }) =>
         request(`LIST ${prefix}`, () => {
-          const keys = this.keys(prefix).filter((key) => key > token && this.get(key) !== undefined);
+          const keys = this.keys(prefix).filter((key) => key > token && !this.hidden.has(key) && this.get(key) !== undefined);
           const objects = keys.slice(0, this.pageKeys).map((key) => ({ key, bytes: this.get(key)?.length ?? 0 }));
           return { objects, prefixes: [], next: keys.length > this.pageKeys ? objects.at(-1)?.key : undefined };
         }),

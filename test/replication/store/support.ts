@@ -1,10 +1,11 @@
 /** Opens stores in a bucket in memory, and makes the changes of simple trees without a pool. */
 import { createCipheriv, createHash } from 'node:crypto';
 import { parse } from 'valibot';
+import { must } from '../../../src/base/assert.js';
 import { type Clock, systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
 import { uuid } from '../../../src/base/data/schemas.js';
-import { MiB } from '../../../src/base/limits.js';
+import { KiB, MiB } from '../../../src/base/limits.js';
 import type { Transfer, TreeState } from '../../../src/index/schema/replica-rows.js';
 import type { Outgoing } from '../../../src/namespace/api/replicas.js';
 import { type Change, isContent, type NodeAttributes, type Position, Resumption } from '../../../src/namespace/api/tree-changes.js';
@@ -13,7 +14,7 @@ import { newStoreKey } from '../../../src/replication/store/keys.js';
 import { createStore, openStore } from '../../../src/replication/store/open-store.js';
 import { MemoryBucket } from './memory-bucket.js';
 
-export const TOP = 1;
+const TOP = 1;
 const TIME = { seconds: 1_700_000_000, nanoseconds: 5 };
 const EMPTY = Buffer.alloc(0);
 
@@ -44,6 +45,12 @@ export class TestBackup {
     return new TestBackup(bucket, options, key);
   }
 
+  /** Returns a store of its own with the same objects. */
+  copy(): TestBackup {
+    const bucket = this.bucket.copy();
+    return new TestBackup(bucket, TestBackup.optionsOf(bucket), this.key);
+  }
+
   open(options: Partial<StoreOptions> = {}, lifeRequests?: number): Promise<BackupStore> {
     return openStore({ ...this.options, ...options }, this.key, async () => this.bucket.client(lifeRequests));
   }
@@ -56,7 +63,7 @@ export function transferOf(target: string, base?: string, pool = 'pool'): Transf
   return { source: idOf(pool), path: '/top', target: stateOf(target), ...(base !== undefined && { base: stateOf(base) }) };
 }
 
-export function attributesOf(mode: number, size = 0): NodeAttributes {
+function attributesOf(mode: number, size = 0): NodeAttributes {
   const times = { atime: TIME, mtime: TIME, ctime: TIME, btime: undefined };
   const s3 = { lockedUntilMs: 0, version: 0, etag: '', storageClass: '', object: EMPTY, parts: EMPTY };
   return { mode, uid: 0, gid: 0, rdev: 0, size, flags: 0, target: EMPTY, ...times, ...s3 };
@@ -142,4 +149,39 @@ export async function restored(store: BackupStore, point: Point, path?: readonly
         else files.set(at.slice(1), (content = Buffer.alloc(attributes.size)));
       }
   return Object.fromEntries([...files].map(([name, bytes]) => [name, digestOf(bytes)]));
+}
+
+/** The digests of files by their paths. */
+export type Files = Readonly<Record<string, string>>;
+
+/** Returns the files of every point, by the name of its state. */
+export async function restoredAll(store: BackupStore): Promise<Record<string, Files>> {
+  const found: Record<string, Files> = {};
+  for (const point of await store.points()) found[point.state.name] = await restored(store, point);
+  return found;
+}
+
+/**
+ * A history of three states. "one" has a large and a small file in one pack. "two" replaces the large one, so that the expiry of "one"
+ * rewrites that pack. "three" adds a file.
+ */
+export const CONTENT = { a: noise(1, 100 * KiB), b: noise(2, 10 * KiB), c: noise(3, 40 * KiB), d: noise(4, 5 * KiB) };
+const [a, b, c, d] = [digestOf(CONTENT.a), digestOf(CONTENT.b), digestOf(CONTENT.c), digestOf(CONTENT.d)];
+export const FILES = { one: { a, b }, two: { b, c }, three: { b, c, d } };
+export const SENDERS = {
+  one: senderOf(transferOf('one'), [top(), ...file(2, 'a', CONTENT.a), ...file(3, 'b', CONTENT.b)]),
+  two: senderOf(transferOf('two', 'one'), [locateTop(), unlink(2, 'a'), ...file(4, 'c', CONTENT.c)]),
+  three: senderOf(transferOf('three', 'two'), [locateTop(), ...file(5, 'd', CONTENT.d)]),
+};
+
+/** Returns a store with the points "one" and "two", and the key of the pack that holds "a" and "b". */
+export async function twoPoints(bucket = new MemoryBucket()): Promise<{ backup: TestBackup; one: Point; two: Point; shared: string }> {
+  const backup = await TestBackup.create(bucket);
+  const store = await backup.open();
+  const one = await pump(store, SENDERS.one);
+  const shared = must(
+    bucket.keys('packs/').find((key) => bucket.bytes(key) > CONTENT.a.length),
+    'the pack of the data',
+  );
+  return { backup, one, two: await pump(store, SENDERS.two), shared };
 }

@@ -62,6 +62,11 @@ export class Objects {
     return this.failure('EBADMSG', `the backup's object ${key} ${what}`, hint);
   }
 
+  unlisted(what: string): OperatingError {
+    const hint = 'Run the backup again. It needs a store whose listings show every object as soon as it is written.';
+    return this.failure('EIO', `the store has accepted ${what}, but its listing lacks that`, hint);
+  }
+
   /** @throws OperatingError ECANCELED */
   throwIfAborted(signal = this.options.signal): void {
     if (signal?.aborted === true) throw this.failure('ECANCELED', 'the work on the backup was cancelled');

@@ -188,7 +188,9 @@ export class PackReader {
 
   /** On a miss it fetches up to `wanted`, and as many frames ahead as were read just before this one. */
   #frame(pack: OpenPack, first: number, wanted: number): Promise<Buffer> {
-    const nameOf = (frame: number): string => `${frame} ${pack.object.key}`;
+    // Two sweeps may give the same key to different contents, one after the other.
+    const salt = pack.salt.toString('base64');
+    const nameOf = (frame: number): string => `${frame} ${salt}`;
     const known = this.#frames.get(nameOf(first));
     if (known !== undefined) return known;
     let [before, end] = [0, first + 1];

@@ -1,6 +1,7 @@
 /** Compresses and seals frames on the codec's threads, and checks and decodes them. README.md has the format. */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
+import { type KeySlot, slotText } from '../../../base/crypto/key-slot-format.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { ByteWriter } from '../../../base/data/bytes.js';
 import { errnoName, OperatingError } from '../../../base/errors.js';
@@ -86,8 +87,9 @@ export class Sealer {
     this.#keys = new PoolKeys(master === undefined ? Buffer.from(store) : Buffer.from(master, 'hex'));
   }
 
-  get keyCheck(): string {
-    return this.keyOf(Buffer.from('check')).toString('hex');
+  /** It covers the slots. A daemon has no secret that opens them, and could not notice otherwise that they no longer open. */
+  keyCheck(slots: readonly KeySlot[]): string {
+    return this.keyOf(Buffer.from(['check', ...slots.map(slotText)].join('\n'))).toString('hex');
   }
 
   newSalt(): Buffer {
