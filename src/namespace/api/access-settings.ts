@@ -1,4 +1,6 @@
-/** The names of the bucket settings that concern access. Both the S3 API and `ostraka bucket` use them. */
+/** The settings of a bucket that concern access. Both the S3 API and `ostraka bucket` use them. */
+import type { BucketRow } from '../../index/schema/bucket-rows.js';
+
 export const ACCESS_SETTINGS = {
   /** The document as it was given. */
   policy: 'policy',
@@ -6,6 +8,18 @@ export const ACCESS_SETTINGS = {
   ownership: 'ownership',
   /** The names of the Block Public Access settings that are on, separated by commas. */
   publicBlocks: 'public-access-block',
-  /** It is set before the first object of the bucket gets an ACL. */
+  /** It is set before the first object of the bucket gets an ACL. It is empty, or holds what `aclIdOf` returns. */
   objectAcls: 'object-acls',
 } as const;
+
+/** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
+export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow): string {
+  const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';
+  return stored === '' ? `${name}/${directory}/${createdSeconds}` : stored;
+}
+
+/** Returns a bucket whose settings keep the ACLs of its objects valid in a copy, which has another directory. */
+export function withAclId(bucket: BucketRow): BucketRow {
+  if (bucket.settings.get(ACCESS_SETTINGS.objectAcls) !== '') return bucket;
+  return { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.objectAcls, aclIdOf(bucket)) };
+}

@@ -2,7 +2,7 @@
  * Encodes the changes of a tree; ../replicas/README.md lays out the bytes. The bytes of a `data` change are not part of its record. The
  * decoder trusts nothing: what it returns is within every limit that does not depend on other changes.
  */
-import { Buffer } from 'node:buffer';
+import { Buffer, isUtf8 } from 'node:buffer';
 import type { Time } from '../../base/async/clock.js';
 import { type ByteReader, type ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { KEY_BYTES_MAX, KiB, NAME_BYTES_MAX, SYMLINK_BYTES_MAX, XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
@@ -29,8 +29,13 @@ import {
 
 /** The flags of an inode that travel with it. The others follow from its links, its extended attributes and its class. */
 export const CARRIED_FLAGS = INODE_IMPLICIT | INODE_LOCK_FLAGS | INODE_SOFT_RETENTION | INODE_ORDINARY_PATH;
-/** This has room for 10,000 parts with their checksums. No other field is as large. */
-const PARTS_BYTES_MAX = 700 * KiB;
+const PARTS_MAX = 10_000;
+/** This has room for that many parts with checksums that a customer key has sealed. No other field is as large. */
+const PARTS_BYTES_MAX = 900 * KiB;
+/** A bucket has fewer settings. The limits of a pool do not count their names, or the short ones. */
+const SETTINGS_MAX = 32;
+/** The times of change and of creation come from a clock, and the ages that follow from them must fit in a Date. */
+const CLOCK_SECONDS_MAX = 2 ** 40;
 /** Version ids raise the receiver's counter of inode numbers, which must stay below 2^38. */
 const VERSION_MAX = 2 ** 37;
 /** The largest time that a Date can hold. */
@@ -97,10 +102,11 @@ export function getAttributes(reader: ByteReader): NodeAttributes {
   check((flags & ~CARRIED_FLAGS) === 0, 'flags');
   check(fileType(mode) === S_IFLNK ? size > 0 && !target.includes(0) : target.length === 0, 'link target');
   check(isRegular(mode) || size === target.length, 'size');
-  check(etag === '' || (/^[!-~]+( \d{1,16} \w+)?$/.test(etag) && (isRegular(mode) || isDirectory(mode))), 'ETag');
+  check(Math.max(Math.abs(ctime.seconds), Math.abs(btime?.seconds ?? 0)) <= CLOCK_SECONDS_MAX, 'time');
+  check(etag === '' || (/^([!-~]+|\w+(-\d{1,5})? \d{1,16} \w+)$/.test(etag) && (isRegular(mode) || isDirectory(mode))), 'ETag');
   check((etag !== '' || object.length === 0) && (etag.includes('-') || parts.length === 0), 'checksum');
-  if (object.length > 0) decodeObject(object);
-  if (parts.length > 0) decodeObjectParts(parts);
+  if (object.length > 0) check(/^\w*$/.test(decodeObject(object).checksum?.algorithm ?? ''), 'checksum');
+  if (parts.length > 0) check(decodeObjectParts(parts).length <= PARTS_MAX, 'list of parts');
   return {
     mode,
     uid,
@@ -138,7 +144,8 @@ function getPlace(reader: ByteReader): Place {
   if (kind !== 'version') return { kind: 'top' };
   const [bucket, key] = [reader.varint(), getName(reader, KEY_BYTES_MAX, 'key')];
   const [version, order] = [upTo(reader, VERSION_MAX, 'version id'), upTo(reader, VERSION_MAX, 'version id')];
-  check(key !== '' && order > 0 && (version === 0 || version === order), 'version');
+  check(key !== '' && isUtf8(Buffer.from(key, 'latin1')), 'key');
+  check(order > 0 && (version === 0 || version === order), 'version');
   return { kind, bucket, key, version, order };
 }
 
@@ -158,6 +165,8 @@ export function getBucket(reader: ByteReader): CarriedBucket {
   const bucket = decodeBucket({ key: bucketKey(name), value: getBytes(reader, BUCKET_SETTINGS_BYTES_MAX, 'bucket') });
   const { uid = 0, gid = 0 } = bucket.files ?? {};
   check(uid <= U32_MAX && gid <= U32_MAX && bucket.createdSeconds * 1000 <= DATE_MS_MAX, 'bucket');
+  const names = [bucket.owner, ...bucket.settings.keys()];
+  check(bucket.settings.size <= SETTINGS_MAX && names.every(({ length }) => length <= NAME_BYTES_MAX), 'bucket');
   return bucket;
 }
 

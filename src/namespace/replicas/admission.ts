@@ -115,7 +115,9 @@ export async function checkUnchanged(
   directory: Ino,
   base: Snapshot,
 ): Promise<void> {
-  const { index, classes } = metadataStore;
+  const { index } = metadataStore;
+  // Storage classes belong to this pool, and the operator may change them in a replica too.
+  const classes = { nameOf: () => '' };
   const [before, after] = [
     await SavedTree.open(index, clock, base, directory),
     await SavedTree.open(index, clock, { id: Infinity, full: true }, directory),

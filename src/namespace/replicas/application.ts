@@ -6,12 +6,14 @@ import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { uploadRange } from '../../index/schema/object-rows.js';
 import { orderRange } from '../../index/schema/tables.js';
 import { bucketVersionRange } from '../../index/schema/version-rows.js';
+import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket } from '../api/object-store.js';
 import type { CarriedBucket, NodeId } from '../api/tree-changes.js';
 import { BUCKETS_MAX } from '../limits.js';
 import { checkBucketName } from '../objects/bucket-store.js';
+import { withVersioning } from '../objects/versioning-rules.js';
 import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
 import { type ApplyPlan, ApplyStep } from './apply-step.js';
 import { asReceiver, changeReceipt, inconsistent, type ReceiverParts, receivingAt } from './receipts.js';
@@ -82,39 +84,38 @@ export class Application {
     const put = (name: string): Promise<void> =>
       this.#step(async (step) => {
         if (present === undefined) await this.#checkNewBucket(step, directory, name);
-        else if (present.versioning !== undefined && carried.versioning === undefined) await this.#checkUnused(step, present);
-        buckets.putIn(step.change, { ...carried, name, directory });
+        else if (carried.versioning === undefined) await this.#checkNoVersions(step, present);
+        // A change of nothing applies the rules for Object Lock.
+        buckets.putIn(step.change, withVersioning({ ...carried, name, directory }, {}));
         step.pass(bytes);
       });
     if (present !== undefined) return put(present.name);
     checkBucketName(carried.name);
+    await this.#endRemovedBuckets();
     for (let suffix = 1; suffix <= NAME_SUFFIX_MAX; suffix++) {
       const name = suffix === 1 ? carried.name : `${carried.name.slice(0, 59).replace(/[.-]+$/, '')}-${suffix}`;
-      if (!(await this.#frees(name))) continue;
+      if (buckets.get(name) !== undefined) continue;
       try {
         await (buckets.names?.claim(name, () => put(name)) ?? put(name));
       } catch (error) {
         if (isErrno(error, 'EEXIST')) continue;
         throw error;
       }
-      if (suffix > 1)
-        this.plan.note(
-          `The bucket "${carried.name}" is called "${name}" here, because its name is taken. Its policy still uses the old name.`,
-        );
+      const policy = carried.settings.has(ACCESS_SETTINGS.policy) ? ' While its policy has the old name, S3 refuses requests for it.' : '';
+      if (suffix > 1) this.plan.note(`The bucket "${carried.name}" is called "${name}" here, because its name is taken.${policy}`);
       return;
     }
     refuse('EEXIST', `no name is free for the bucket "${carried.name}"`);
   }
 
-  /** Returns true if a name is free, after it has ended a bucket of that name whose directory the changes have removed. */
-  async #frees(name: string): Promise<boolean> {
-    const { buckets, metadataStore } = this.parts;
-    const other = buckets.get(name);
-    if (other === undefined) return true;
+  /** Ends the buckets whose directories the changes have removed. A new bucket may need the name of one, or lie around it. */
+  async #endRemovedBuckets(): Promise<void> {
+    const { metadataStore, clock } = this.parts;
     const holding = receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
-    if ((await metadataStore.dirent(holding, goneName(other.directory))) === undefined) return false;
-    await this.#endBucket(other);
-    return true;
+    for (const [at, bucket] of holding === 0 ? [] : [...metadataStore.buckets.values()].entries()) {
+      if ((await metadataStore.dirent(holding, goneName(bucket.directory))) !== undefined) await this.#endBucket(bucket);
+      if ((at + 1) % CHANGE_STEP_ROWS === 0) await clock.yield();
+    }
   }
 
   async #checkNewBucket({ change }: ApplyStep, directory: Ino, name: string): Promise<void> {
@@ -132,8 +133,11 @@ export class Application {
       );
   }
 
-  async #checkUnused({ change }: ApplyStep, { name, directory }: Bucket): Promise<void> {
+  async #checkNoVersions({ change }: ApplyStep, { name, directory }: Bucket): Promise<void> {
     if ((await change.scan(bucketVersionRange(directory, 1))).length > 0) inconsistent(`it leaves versions in the bucket "${name}"`);
+  }
+
+  async #checkNoUploads({ change }: ApplyStep, { name, directory }: Bucket): Promise<void> {
     if ((await change.scan(uploadRange(directory, 1))).length > 0)
       refuse(
         'ENOTEMPTY',
@@ -146,7 +150,8 @@ export class Application {
     const { buckets, changes } = this.parts;
     await this.#step(async (step) => {
       if (bucket !== undefined) {
-        await this.#checkUnused(step, bucket);
+        await this.#checkNoVersions(step, bucket);
+        await this.#checkNoUploads(step, bucket);
         buckets.removeIn(step.change, bucket);
       }
       await more?.(step);

@@ -31,6 +31,9 @@ import { type LocalPlace, ReplicaLinks } from './replica-links.js';
 import { checkLockKept, type KeptLocks } from './replica-locks.js';
 import { spoolRow } from './spool.js';
 
+/** `keep` and `lost` add any number of bytes at no cost. The pool's totals must stay exact, also after the changes are undone. */
+const COUNTED_BYTES_MAX = 2 ** 51;
+
 /** Describes one list of records. */
 export interface ApplyPlan {
   readonly directory: Ino;
@@ -200,8 +203,8 @@ export class ApplyStep {
     this.parts.xattrs.changedBy(change, row.ino);
     if (value === undefined) change.delete(key, (await change.get(key))?.length);
     else {
-      // The sum also counts the values that are being replaced.
-      if ((this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES) > 3 * XATTRS_BYTES_MAX)
+      // The sum also counts the values that are being replaced. The way back to a snapshot must not be refused.
+      if ((this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES) > 3 * XATTRS_BYTES_MAX && this.plan.origin === undefined)
         inconsistent('a file has too many extended attributes');
       change.put(key, encodeBytes(value));
     }
@@ -267,6 +270,9 @@ export class ApplyStep {
       bytes += extent.bytes;
       if (extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN) packableBytes += extent.bytes;
     }
+    const { savedBytes } = this.parts.snapshots;
+    if (this.plan.origin === undefined && change.counters.usedBytes + savedBytes + bytes > COUNTED_BYTES_MAX)
+      refuse('EFBIG', 'the files of the stream are larger than a pool can count');
     change.count(0, bytes);
     change.putInode(changedInode(row, { allocatedBytes: row.allocatedBytes + bytes }));
     if (packableBytes === 0) return;

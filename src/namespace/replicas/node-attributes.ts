@@ -17,7 +17,7 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 
 const NOTHING = Buffer.alloc(0);
 
-export async function attributesOf(state: SavedState, row: InodeRow, classes: ClassNames): Promise<NodeAttributes> {
+export async function attributesOf(state: SavedState, row: InodeRow, classes: Pick<ClassNames, 'nameOf'>): Promise<NodeAttributes> {
   const { ino, mode, uid, gid, rdev, atime, mtime, ctime, btime, lockedUntilMs, version } = row;
   const target = fileType(mode) === S_IFLNK ? await state.get(symlinkKey(ino)) : undefined;
   const object = row.etag === '' ? undefined : await state.get(objectKey(ino));

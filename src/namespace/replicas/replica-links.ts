@@ -15,7 +15,10 @@ import { nameOf } from '../transactions/entry-names.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
 import { moveToQuota } from '../tree/quota-moves.js';
-import { inconsistent, type ReceiverParts } from './receipts.js';
+import { inconsistent, type ReceiverParts, receivingAt } from './receipts.js';
+
+/** A sender may raise the counter to half of the ids that a stream can carry. The pool's own backups can then still be restored. */
+const RAISED_COUNTER_MAX = 2 ** 36;
 
 /** Its directory is an inode of this pool. */
 export type LocalPlace = NamePlace | VersionPlace;
@@ -111,7 +114,10 @@ export class ReplicaLinks {
   /** After a promotion, new versions must have higher ids than the received ones. */
   reserveVersion(id: number): void {
     const { change } = this;
-    if (id >= change.counters.nextIno) change.counters = { ...change.counters, nextIno: id + 1 };
+    if (id < change.counters.nextIno) return;
+    if (id > RAISED_COUNTER_MAX && !receivingAt(this.parts.metadataStore, this.top).receipt.promotes)
+      refuse('ERANGE', `the stream has the version id ${id}, which would use up the ids of this pool`);
+    change.counters = { ...change.counters, nextIno: id + 1 };
   }
 
   #addEntry(row: InodeRow, above: InodeRow, name: string): void {

@@ -10,6 +10,7 @@ import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
 import { hasName, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { orderRange, tableRange, TABLES } from '../../index/schema/tables.js';
 import { bucketVersionRange, decodeVersion, decodeVersionLink, versionLinkKey, type VersionRow } from '../../index/schema/version-rows.js';
+import { withAclId } from '../api/access-settings.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Snapshot } from '../api/snapshots.js';
@@ -67,7 +68,7 @@ export class SavedTree {
   static async open(source: Source, clock: Pick<Clock, 'yield'>, snapshot: Pick<Snapshot, 'id' | 'full'>, top: Ino): Promise<SavedTree> {
     const tree = new SavedTree(source, clock, snapshot, top);
     for await (const rows of pages(tree.state, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), clock))
-      for (const bucket of rows.map(decodeBucket)) tree.buckets.set(bucket.directory, bucket);
+      for (const bucket of rows.map(decodeBucket)) tree.buckets.set(bucket.directory, withAclId(bucket));
     return tree;
   }
 

@@ -34,7 +34,7 @@ export interface ChangeSink {
 export interface DiffParts {
   readonly index: Source;
   readonly clock: Pick<Clock, 'yield'>;
-  readonly classes: ClassNames;
+  readonly classes: Pick<ClassNames, 'nameOf'>;
 }
 
 /** Lists a whole tree. */

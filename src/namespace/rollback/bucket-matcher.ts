@@ -8,6 +8,7 @@ import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { savedRowRange } from '../../index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { withAclId } from '../api/access-settings.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket } from '../api/object-store.js';
 import type { Path } from '../snapshots/restore-run.js';
@@ -125,7 +126,8 @@ export class BucketMatcher {
   async #configure(saved: Bucket, found: Bucket | undefined, creator: InodeRow, directory: Ino): Promise<void> {
     const { parts, snapshot } = this.run;
     const { buckets } = parts;
-    const { name, files, madeDirectory, settings, versioning: state, objectLock, defaultRetention } = saved;
+    const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
+    const { settings } = withAclId(saved);
     // The name of a deleted user may belong to a new one by now.
     const wasDeleted = (await parts.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length > 0;
     const owner = wasDeleted ? (found?.owner ?? '') : saved.owner;
@@ -137,8 +139,9 @@ export class BucketMatcher {
       return;
     }
     const live = found.owner === owner ? found : await buckets.setOwner(found, owner);
-    for (const setting of new Set([...settings.keys(), ...live.settings.keys()]))
-      if (settings.get(setting) !== live.settings.get(setting)) await buckets.configure(live, setting, settings.get(setting));
+    const present = withAclId(live).settings;
+    for (const setting of new Set([...settings.keys(), ...present.keys()]))
+      if (settings.get(setting) !== present.get(setting)) await buckets.configure(live, setting, settings.get(setting));
     if (!isDeepStrictEqual([state, objectLock, defaultRetention], [live.versioning, live.objectLock, live.defaultRetention]))
       await buckets.setVersioning(live, { state, objectLock, defaultRetention: defaultRetention ?? null });
   }

@@ -1,6 +1,7 @@
 /** The ACL of a bucket or an object: its stored form, and the actions that its grants allow. */
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
+import { aclIdOf } from '../../../namespace/api/access-settings.js';
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
 import type { Action } from '../policy/actions.js';
 
@@ -37,12 +38,9 @@ const storedSchema = v.object({
   grants: v.array(v.object({ to: v.union([v.picklist(GROUPS), v.object({ user: v.string() })]), permission: v.picklist(PERMISSIONS) })),
 });
 
-/** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
-const idOf = ({ name, directory, createdSeconds }: Bucket): string => `${name}/${directory}/${createdSeconds}`;
-
 /** Returns undefined for the private ACL, which is not stored. */
 export function encodeAcl(bucket: Bucket, acl: Acl): string | undefined {
-  return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: idOf(bucket), ...acl });
+  return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: aclIdOf(bucket), ...acl });
 }
 
 /** A bucket's own ACL is in its row, and needs no such name. */
@@ -62,7 +60,7 @@ function decode(text: string | undefined, id: string): Acl {
   }
 }
 
-export const decodeAcl = (bucket: Bucket, metadata: Metadata): Acl => decode(metadata.get(ACL_ENTRY), idOf(bucket));
+export const decodeAcl = (bucket: Bucket, metadata: Metadata): Acl => decode(metadata.get(ACL_ENTRY), aclIdOf(bucket));
 export const decodeBucketAcl = (text: string | undefined): Acl => decode(text, '');
 
 type Needs = Readonly<Partial<Record<Action, Permission>>>;

@@ -1,4 +1,6 @@
 /** Applies a bucket's CORS rules to preflight requests and to the responses to all others. */
+import * as v from 'valibot';
+import type { Infer } from '../../../base/data/schemas.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
@@ -7,27 +9,31 @@ import { PREFLIGHT_HEADERS_MAX } from '../protocol/limits.js';
 /** The name of the bucket's setting. It holds the rules as a JSON array. */
 export const CORS_SETTING = 'cors';
 
-export interface CorsRule {
-  readonly id?: string | undefined;
-  /** Each origin and each header may contain one `*`. */
-  readonly origins: readonly string[];
-  readonly headers: readonly string[];
-  readonly methods: readonly string[];
-  readonly exposed: readonly string[];
-  readonly maxAgeSeconds?: number | undefined;
-}
+const texts = v.array(v.string());
+/** Each origin and each header may contain one `*`. */
+const ruleSchema = v.object({
+  id: v.optional(v.string()),
+  origins: texts,
+  headers: texts,
+  methods: texts,
+  exposed: texts,
+  maxAgeSeconds: v.optional(v.number()),
+});
+export type CorsRule = Infer<typeof ruleSchema>;
+/** A received bucket can have any text as its setting. What is not valid allows nothing. */
+const storedSchema = v.fallback(v.optional(v.pipe(v.string(), v.parseJson(), v.array(ruleSchema))), undefined);
 
 type Headers = ReadonlyMap<string, string>;
 
 const VARY = 'Origin, Access-Control-Request-Headers, Access-Control-Request-Method';
 
 /** The store replaces a bucket's settings when they change. */
-const parsed = new WeakMap<Bucket['settings'], readonly CorsRule[]>();
+const parsed = new WeakMap<Bucket['settings'], readonly CorsRule[] | undefined>();
 
 export function rulesOf({ settings }: Bucket): readonly CorsRule[] | undefined {
   const stored = settings.get(CORS_SETTING);
   if (stored === undefined) return undefined;
-  if (!parsed.has(settings)) parsed.set(settings, JSON.parse(stored) as CorsRule[]);
+  if (!parsed.has(settings)) parsed.set(settings, v.parse(storedSchema, stored));
   return parsed.get(settings);
 }
 

@@ -2,6 +2,9 @@
 import t from 'tap';
 import { passStep, START } from '../../../../src/frontend/s3/lifecycle/pass.js';
 import { setReplica } from '../../../namespace/replica-rows.js';
+import { outgoing, receiveStream, streamOf } from '../../../namespace/replicas/support.js';
+import { rollBack } from '../../../namespace/rollback/rig.js';
+import { AccessRig, allow, policyOf, toEveryone } from '../access/fixture.js';
 import { Bucket, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);
@@ -40,4 +43,52 @@ t.test('a bucket in a replica can only be read', async (t) => {
   ];
   t.same(new Set(await Promise.all(changes.map(codeOf))), new Set(['AccessDenied']));
   t.same([await rig.text('top/key'), await expired()], ['old', []]);
+});
+
+t.test('the ACL of an object holds in a copy of a copy, and after a rollback has made its bucket again', async (t) => {
+  const [source, target] = [await AccessRig.open(t), await AccessRig.open(t)];
+  const [main, from, to] = [await source.user('main', 'own-buckets'), source.objects.pool, target.objects.pool];
+  await main.putObject({ Bucket, Key: 'open', Body: 'text', ACL: 'public-read' });
+  await main.putObject({ Bucket, Key: 'closed', Body: 'text' });
+  await from.namespace.snapshots.create('one');
+  const heads = (client: AccessRig, name: string) =>
+    Promise.all(['open', 'closed'].map((Key) => codeOf(client.anonymous.headObject({ Bucket: name, Key }))));
+  await receiveStream(to, await streamOf(await outgoing(from, 'one')), ['copy']);
+  t.same(await heads(target, 'photos-2'), ['none', '403']);
+  await receiveStream(to, await streamOf(await outgoing(to, 'one', undefined, ['copy'])), ['again']);
+  t.same(await heads(target, 'photos-2-2'), ['none', '403']);
+  for (const Key of ['open', 'closed']) await main.deleteObject({ Bucket, Key });
+  await main.deleteBucket({ Bucket });
+  await rollBack(from, 'one');
+  t.same(await heads(source, Bucket), ['none', '403']);
+});
+
+t.test('received settings harm no request, and grant nothing in another bucket', async (t) => {
+  const [source, target] = [await AccessRig.open(t), await AccessRig.open(t)];
+  const [admin, from] = [await target.user('admin', 'admin'), source.objects.pool];
+  await target.objects.put('secret');
+  await source.objects.put('key');
+  const send = async (name: string, since?: string) => {
+    await from.namespace.snapshots.create(name);
+    return receiveStream(target.objects.pool, await streamOf(await outgoing(from, name, since)), ['copy']);
+  };
+  await source.configure('policy', policyOf(allow('s3:GetObject', toEveryone)));
+  t.match((await send('0')).notes, [/"photos-2" here.* S3 refuses requests/]);
+  t.equal(await codeOf(target.anonymous.headObject({ Bucket, Key: 'secret' })), '403');
+  t.equal(await codeOf(admin.headObject({ Bucket: 'photos-2', Key: 'key' })), '403');
+  await source.configure('policy', undefined);
+  for (const [at, text] of ['{', 'null', '[null]', '[{"origins":1}]'].entries()) {
+    for (const name of ['cors', 'lifecycle', 'acl', 'tags', 'encryption', 'ownership']) await source.configure(name, text);
+    await send(String(at + 1), String(at));
+    const preflight = { method: 'OPTIONS', headers: { origin: 'http://a.example', 'access-control-request-method': 'GET' } };
+    const name = { Bucket: 'photos-2' };
+    const calls = [
+      admin.headObject({ ...name, Key: 'key' }),
+      admin.getBucketCors(name),
+      admin.getBucketTagging(name),
+      admin.getBucketAcl(name),
+    ];
+    t.same(await Promise.all(calls.map(codeOf)), ['none', 'NoSuchCORSConfiguration', 'none', 'none'], text);
+    t.equal((await fetch(`${target.url}/photos-2/key`, preflight)).status, 403);
+  }
 });
