@@ -8,6 +8,7 @@ import { backupReportSchema, copiesReportSchema } from '../../pool/backups/backu
 import { credentialsSchema, keepSchema } from '../../pool/backups/definitions.js';
 import { isValidTarget, normaliseTarget } from '../../pool/backups/open-target.js';
 import { pointReportSchema } from '../../pool/backups/results.js';
+import { formatKeep, parseKeep } from '../../pool/backups/retention.js';
 import { stored } from '../../pool/backups/site.js';
 import { isSshAddress } from '../../replication/ssh/address.js';
 import { storeHeaderSchema, storeKeySchema } from '../../replication/store/api.js';
@@ -113,7 +114,8 @@ const definitionOperations = [
         target,
         path: names,
         everySeconds: every,
-        keep,
+        // The other machine parses it, and would refuse every run.
+        keep: keep && parseKeep(formatKeep(keep)),
         limit: request.limit,
         accounts,
         expiresOthers: expireOthers,

@@ -48,10 +48,21 @@ export function failsCheck(checks: boolean): (thrown: unknown) => never {
   };
 }
 
+class TransferRefused extends OperatingError {}
+
+/** Returns a rejection handler for a transfer. With these codes the receiver has refused it, whereas they otherwise point at the disks. */
+export function refusesTransfer(codes: readonly string[]): (thrown: unknown) => never {
+  return (thrown) => {
+    const error = asOperatingError(thrown);
+    throw codes.includes(error.code) ? new TransferRefused(error.code, error.message, error) : error;
+  };
+}
+
 /** Returns the exit code for anything that a verb threw. */
 export function exitCodeOf(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.ok.code : exitCodes.usage.code;
   if (thrown instanceof CheckFailed) return exitCodes.found.code;
+  if (thrown instanceof TransferRefused) return exitCodes.refused.code;
   if (thrown instanceof OperatingError) return exitCodes[byErrno[thrown.code] ?? 'failed'].code;
   return exitCodes.internal.code;
 }

@@ -18,7 +18,6 @@ export const goodCopySchema = v.object({
   sent_bytes: about('What the run sent to the target.', count),
   is_full: about('False for an incremental copy.', flag),
 });
-export type GoodCopy = Infer<typeof goodCopySchema>;
 
 export const failureSchema = v.object({ at: count, code: text, message: text });
 

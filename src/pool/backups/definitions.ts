@@ -1,4 +1,4 @@
-/** Stores each backup of a pool, with the results of its runs, as JSON in a row of the index. README.md lists the fields. */
+/** Stores each backup of a pool, with the results of its runs, as JSON in a row of the index. */
 import * as v from 'valibot';
 import { DecodeError } from '../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';

@@ -5,8 +5,9 @@
 import { Buffer } from 'node:buffer';
 import { repeatEvery } from '../../base/async/repeater.js';
 import type { Uuid } from '../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import type { Transfer } from '../../index/schema/replica-rows.js';
 import type { Outgoing } from '../../namespace/api/replicas.js';
 import { isSamePosition, START } from '../../namespace/api/tree-changes.js';
 import type { BytePipe } from '../../replication/byte-pipe.js';
@@ -139,20 +140,15 @@ export class ServedSession {
     const { site, options, work } = this;
     const isConfined = options.confinedTo !== undefined;
     if (force) this.#refuseIfConfined('use --force');
+    // Each run would copy the copy again.
+    if (transfer.source === site.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/')))
+      refuse('EINVAL', `${shown(path)} lies inside the directory that the backup copies`, 'Give the address of another pool.');
     const keep = options.keep ?? (isConfined || request.keep === undefined ? undefined : parseKeep(request.keep));
     // This comes first too, because a lower count is the way to make room in a full pool.
     let expired = await this.#expire(path, keep);
     const incoming = await site.replicas
       .incoming({ pool: site.id, path: stored(path), transfer, from: 'any', force, adopt: request.adopt && !isConfined })
-      .catch(async (thrown: unknown) => {
-        if (!isErrno(thrown, 'EROFS') || site.pool.readOnlyReason !== undefined || (await site.states(path)).length === 0) throw thrown;
-        const way = isConfined ? 'with --force, and with a key that has no forced command' : 'with --force';
-        return refuse(
-          'EROFS',
-          asOperatingError(thrown).message,
-          `It may have been promoted. To make it a replica again, run the backup ${way}.`,
-        );
-      });
+      .catch((thrown: unknown) => this.#explainRefusal(path, transfer, thrown));
     const reader = new StreamReader({
       next: async () => {
         const piece = (await this.#next()) ?? connectionLost();
@@ -178,6 +174,18 @@ export class ServedSession {
       notes.push('The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.');
     expired += await this.#expire(path, keep);
     return { expired, notes };
+  }
+
+  /** The replica store words its hints for `ostraka receive`. */
+  async #explainRefusal(path: readonly string[], { base }: Transfer, thrown: unknown): Promise<never> {
+    const { site, options } = this;
+    const { code, message } = asOperatingError(thrown);
+    const force = `run the backup with --force${options.confinedTo === undefined ? '' : ', and with a key that has no forced command'}`;
+    const isWritable = site.pool.readOnlyReason === undefined && (await site.replicas.at(stored(path))) === undefined;
+    if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id))
+      refuse('ENOTEMPTY', `${shown(path)} is not a replica any more`, `It may have been promoted. To make it one again, ${force}.`);
+    if (code !== 'ESTALE' && code !== 'EXDEV' && code !== 'ENOTEMPTY') throw thrown;
+    return refuse(code, message, `Give the backup another directory, or ${force}. A snapshot then keeps the present files.`);
   }
 
   /** The periods are those in which the states have arrived. A source can forge the times of its states, but not these. */

@@ -12,7 +12,9 @@ import type { Pool } from '../pool.js';
 import type { Meter } from './meter.js';
 
 export interface SiteOptions {
-  readonly pool: Pool;
+  readonly pool: Pick<Pool, 'index' | 'namespace' | 'undecided' | 'readOnlyReason'> & {
+    readonly diskSet: { readonly membership: { readonly poolId: Uuid } };
+  };
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -30,7 +32,7 @@ export const stored = (path: readonly string[]): string[] => path.map(toBytes);
 export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
 
 export class Site implements SiteOptions {
-  readonly pool: Pool;
+  readonly pool: SiteOptions['pool'];
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;

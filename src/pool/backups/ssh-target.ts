@@ -2,10 +2,11 @@
 import { refuse } from '../../base/errors.js';
 import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
 import { isUuid } from '../../base/data/ids.js';
+import { startSsh } from '../../process/ssh-program.js';
 import { throttleTo } from '../../replication/pump.js';
 import { parseSshAddress, type SshAddress } from '../../replication/ssh/address.js';
+import type { Connection } from '../../replication/ssh/channel.js';
 import { Session } from '../../replication/ssh/session.js';
-import { type Connection, startSsh } from '../../replication/ssh/ssh-process.js';
 import type { PointReport } from './results.js';
 import { formatKeep } from './retention.js';
 import type { Delivered, Delivery, Download, Target, TargetOptions } from './target.js';

@@ -1,5 +1,7 @@
 /** The address of a directory in another machine's pool: `ssh://[USER@]HOST[:PORT]/POOL[/DIR]`. No part of it can pass for an option of ssh. */
+import { Buffer } from 'node:buffer';
 import { refuse } from '../../base/errors.js';
+import { NAME_BYTES_MAX } from '../../base/limits.js';
 
 export interface SshAddress {
   readonly user: string | undefined;
@@ -12,7 +14,8 @@ export interface SshAddress {
 }
 
 const ADDRESS_CHARACTERS_MAX = 2048;
-const AUTHORITY = /^(?:(\w[\w.@-]{0,127})@)?(?:(\w[\w.-]{0,252})|\[([\da-f]*:[\da-f:.]+)\])(?::(\d{1,5}))?$/i;
+/** The colon that scp puts after a host is accepted. */
+const AUTHORITY = /^(?:(\w[\w.@-]{0,127})@)?(?:(\w[\w.-]{0,252})|\[([\da-f]*:[\da-f:.]+)\])(?::(\d{1,5})?)?$/i;
 
 export const isSshAddress = (text: string): boolean => /^ssh:\/\//i.test(text);
 
@@ -31,6 +34,7 @@ export function parseSshAddress(text: string): SshAddress {
   // The other machine's shell sees this word.
   if (!/^[A-Za-z\d][\w.-]{0,62}$/.test(pool)) invalid('has an invalid name of a pool');
   if (path.includes('..')) invalid('must not contain ".."');
+  if (path.some((each) => Buffer.byteLength(each) > NAME_BYTES_MAX)) invalid(`has a name that is longer than ${NAME_BYTES_MAX} bytes`);
   return { user, host, port: port === undefined ? undefined : Number(port), pool, path };
 }
 

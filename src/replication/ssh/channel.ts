@@ -12,8 +12,18 @@ const [MESSAGE, DATA] = [0xf8, 0xf9];
 const PREFIX_BYTES = 5;
 /** This has room for the states of a pool with the most snapshots. */
 const MESSAGE_BYTES_MAX = 8 * MiB;
+/** How much of a login script's text an error shows. */
+const QUOTED_BYTES_MAX = 80;
 /** Both ends send something every few seconds. A receiver must notice a sender that has lost power, or its replica would stay busy. */
 const SILENCE_MS = 120_000;
+
+/** The two pipes to the other machine. */
+export interface Connection {
+  readonly input: BytePipe;
+  readonly output: BytePipe;
+  /** Resolves when the other end has finished. It never rejects. */
+  close(): Promise<void>;
+}
 
 export class Channel<In extends object, Out extends object> {
   sentBytes = 0;
@@ -55,16 +65,23 @@ export class Channel<In extends object, Out extends object> {
       const bytes = kind === MESSAGE || kind === DATA ? (await this.#exactly(PREFIX_BYTES - 1)).readUInt32LE() : Infinity;
       if (kind === DATA) this.#dataLeft = bytes;
       else if (bytes <= MESSAGE_BYTES_MAX) return this.#parse(await this.#exactly(bytes));
-      else
-        refuse(
-          'EPROTO',
-          'the other machine does not speak the protocol of "ostraka backup"',
-          'Make sure that its login scripts print nothing.',
-        );
+      else this.#refuseText(kind);
     }
     const piece = (await this.#next(this.#dataLeft)) ?? connectionLost();
     this.#dataLeft -= piece.length;
     return piece;
+  }
+
+  #refuseText(first: number): never {
+    const [line = ''] = Buffer.concat([Buffer.of(first), ...this.input.take(QUOTED_BYTES_MAX)])
+      .toString()
+      .trim()
+      .split(/[\p{Cc}\uFFFD]/u);
+    refuse(
+      'EPROTO',
+      `the other machine does not speak the protocol of "ostraka backup"${line === '' ? '' : `: it has printed "${line}"`}`,
+      'Make sure that its login scripts print nothing when ssh runs a command.',
+    );
   }
 
   #parse(json: Buffer): In {

@@ -11,9 +11,8 @@ import { type Change, isSamePosition, type Position, START } from '../../namespa
 import type { Throttle } from '../pump.js';
 import { StreamReader, StreamWriter } from '../stream/stream-format.js';
 import type { SshAddress } from './address.js';
-import { Channel, connectionLost, unexpected } from './channel.js';
+import { Channel, type Connection, connectionLost, unexpected } from './channel.js';
 import * as protocol from './protocol.js';
-import type { Connection } from './ssh-process.js';
 
 const PING_MS = 10_000;
 /** A limited transfer is paced in pieces of this size. */

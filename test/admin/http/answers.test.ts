@@ -64,6 +64,10 @@ t.test('few operations were left out', async (t) => {
     'encryption-slots',
     'encryption-change',
   ];
-  const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more'];
-  t.same(new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))), new Set([...needMore, ...testedElsewhere]));
+  const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more', 'backup-more', 'backup-promote'];
+  const onlyOnSocket = ['send', 'receive', 'backup-serve', 'stream-exchange'];
+  t.same(
+    new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))),
+    new Set([...needMore, ...testedElsewhere, ...onlyOnSocket]),
+  );
 });

@@ -73,10 +73,12 @@ t.test('each operation is refused out of scope', async (t) => {
 
 t.test('* does not reach what names a path or a command, or controls access to the API', async (t) => {
   const token = await rig.token('star');
-  t.same(await refusing(token, 403), [
+  const refused = [
     ...['s3', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-replace', 'lost-put-back'],
     ...['encryption-slots', 'encryption-change', 'token-create', 'token-delete'],
-  ]);
+    ...['backup-header', 'backup-add', 'backup-restore', 'send', 'receive', 'backup-serve', 'stream-exchange'],
+  ];
+  t.same((await refusing(token, 403)).sort(), refused.sort());
   const exporting = { kind: 'export', action: 'start', options: { path: rig.pool.scratch() } };
   t.match(await rig.send('job', token, exporting), { status: 403, body: { error: { message: /"index-export"/ } } });
   t.equal((await rig.send('job', await rig.token('exporter', { scope: ['job', 'index-export'] }), exporting)).status, 200);
@@ -85,7 +87,8 @@ t.test('* does not reach what names a path or a command, or controls access to t
 t.test('a read-only token changes nothing, and reads no file or key', async (t) => {
   const token = await rig.token('reader', { scope: EVERYTHING, readOnly: true });
   const changing = operations.all.filter(({ changes }) => changes === true).map(({ name }) => name);
-  t.same(new Set(await refusing(token, 403)), new Set([...changing, 'share', 'version-read', 'encryption-slots']));
+  const disclosing = ['share', 'version-read', 'encryption-slots', 'backup-header', 'stream-exchange'];
+  t.same((await refusing(token, 403)).sort(), [...changing, ...disclosing].sort());
   const next = { prefix: 0, key: '', noncurrent: 0 };
   const requests: Record<string, readonly [reads: object, changes: object]> = {
     settings: [{}, { settings: { snapshotKeep: 1 } }],

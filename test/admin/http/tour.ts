@@ -3,8 +3,10 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { must } from '../../../src/base/assert.js';
+import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import type { AdminClient } from '../../../src/admin/http/client.js';
 import type { InputOf } from '../../../src/admin/operations.js';
+import { newStoreKey } from '../../../src/replication/store/keys.js';
 import { type TestPool, until } from '../../support/pool.js';
 
 export type Call = AdminClient['call'];
@@ -119,6 +121,24 @@ async function files(call: Call): Promise<void> {
   await call('lost-list', {});
 }
 
+/** The pool's own S3 API is the store. */
+async function backups(call: Call): Promise<void> {
+  const [name, endpoint] = ['cloud', (await call('s3', {}))?.endpoint];
+  const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
+  const store = { address: `s3://store/prefix?endpoint=${endpoint ?? ''}`, credentials: { accessKeyId, secretAccessKey } };
+  await call('bucket-create', { name: 'store', owner: 'owner' });
+  await call('backup-header', store);
+  const keys = await newStoreKey({ clock: systemClock, random: systemRandom }, 'unencrypted');
+  await call('backup-add', { name, ...store, ...keys, path: '/photos/inside', keep: { daily: 2 }, limit: 1e9 });
+  await call('backup-run', { name });
+  await call('backup-check', { name });
+  await call('backup-points', { name });
+  await call('backup-restore', { name, into: '/from-store' });
+  await call('backup-list', {});
+  for (const verb of ['receive-token', 'receive-abort'] as const) await call(verb, { into: '/from-store' });
+  await call('backup-remove', { name });
+}
+
 async function service(call: Call): Promise<void> {
   await call('settings', { settings: { snapshotKeep: 3 } });
   await runJob(call, 'scrub', { rate: 1e9 });
@@ -135,7 +155,7 @@ async function service(call: Call): Promise<void> {
 
 /** The token must allow everything. */
 export async function tour(call: Call): Promise<void> {
-  for (const part of [accounts, objects, files, service]) await part(call);
+  for (const part of [accounts, objects, files, backups, service]) await part(call);
 }
 
 export async function changeDisks(call: Call, { root }: TestPool): Promise<void> {

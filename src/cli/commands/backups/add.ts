@@ -79,8 +79,9 @@ of the backup's key elsewhere: NOTHING can be restored without it.
 --keep counts hourly, daily, weekly, monthly and yearly periods. It keeps the
 first point of each, and the newest.`,
   examples: [
-    'photos vault --to ssh://vault/tank/photos --every 1h --keep hourly=24,daily=30',
-    "photos cloud --to 's3://backups/photos?region=eu-west-1' --backup-key-file /root/key",
+    'photos vault --to ssh://vault/tank/photos --every 1h',
+    'photos cloud --to s3://backups/nas --backup-key-file key',
+    'photos far --to ssh://far/tank/nas --keep daily=30',
   ],
 }).action(async (session, given) => {
   const { output, pool } = session;

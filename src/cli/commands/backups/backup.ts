@@ -6,7 +6,7 @@ import { formatBytes } from '../../../base/values/size.js';
 import { normaliseTarget } from '../../../pool/backups/open-target.js';
 import { isSshAddress } from '../../../replication/ssh/address.js';
 import { noun, remoteCommand } from '../../shared/command.js';
-import { exitCodes } from '../../shared/exit-codes.js';
+import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
 import { formatTime, nowMs, present } from '../../shared/values.js';
 import { add } from './add.js';
 import { list } from './list.js';
@@ -30,7 +30,7 @@ interrupted, the next run continues where it stopped.`,
 }).action(async ({ output, pool, open }, { backup: name, force = false }) => {
   const { ran } = await open(async (client) => {
     await client.request({ verb: 'backup-run', name, force });
-    return outcomeOf(client, progressBar(output));
+    return outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
   });
   const result = must(ran, 'it has run');
   const { at, sent_bytes: sent, is_full: isFull, resumed, expired_points: expired } = result;
@@ -85,8 +85,9 @@ The default is the newest point. A date without a time means its start. A single
 file is restored as DIR/NAME. The files appear together at the end, and are
 writable. If the command is interrupted, run it again to continue.`,
   examples: [
-    "photos --from 's3://backups/photos?region=eu-west-1' --into / --backup-key-file /root/key",
-    'photos --from vault --into old --at "2 days ago" --path 2024/a.jpg',
+    'photos --from s3://backups/nas --into /',
+    'photos --from vault --into old --at "2 days ago"',
+    'photos --from vault --into old --path 2024/a.jpg',
   ],
 }).action(async (session, { from, at, point, path = '/', backupKeyFile: file, limit, accounts = false, ...given }) => {
   const { output, pool } = session;

@@ -73,7 +73,7 @@ export const list = remoteCommand('list', "list a pool's backups and replicas, o
     '--from <ADDRESS>': { about: 'list the points at this address, without any pool', parse: normaliseTarget, local: true },
     ...KEY_FILE,
   },
-  examples: ['photos', 'photos cloud', "--from 's3://backups/photos?region=eu-west-1' --backup-key-file /root/key"],
+  examples: ['photos', 'photos cloud', '--from s3://backups/nas --backup-key-file key'],
 }).action(async (session, { backup: name, from, backupKeyFile: file }) => {
   const { output, pool } = session;
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');

@@ -6,9 +6,13 @@ import { formatBytes } from '../../../base/values/size.js';
 import { parseKeep } from '../../../pool/backups/retention.js';
 import { STANDARD_INPUT } from '../../keys/read-secret.js';
 import { command, type Session } from '../../shared/command.js';
+import { refusesTransfer } from '../../shared/exit-codes.js';
 import { formatTime } from '../../shared/values.js';
 import { existingPath, newPath } from './places.js';
 import { exchange, progressBar } from './transfers.js';
+
+/** The stream is out of order, foreign, altered or truncated. */
+const STREAM_FAULTS = ['ESTALE', 'EXDEV', 'EBADMSG', 'ENODATA'];
 
 export const send = command('send', 'write a snapshot, or what changed between two, as a stream', {
   takes: {
@@ -25,10 +29,11 @@ even if the pool is. With --json, the report goes to standard error.
 
 The snapshot schedule keeps the last snapshot that was sent of a directory, and
 its base. "ostraka backup" does all of this on a schedule.`,
-  examples: ['photos monday > monday.stream', 'photos tuesday --since monday | ssh vault ostraka receive tank --into photos'],
+  examples: ['photos mon > mon.stream', 'photos tue --since mon | ssh vault ostraka receive tank --into a'],
 }).action(async (session, { snapshot, since, path, resume, accounts = false }) => {
   const { output, pool } = session;
   if ((snapshot ?? resume) === undefined) session.usage("missing required argument 'SNAPSHOT'");
+  if (snapshot !== undefined && resume !== undefined) session.usage('give either a snapshot or --resume, whose token names one');
   output.refuseBinaryOnTerminal('Redirect the stream to a file, or pipe it to "ostraka receive".');
   const { sent } = await session.open(async (client) => {
     await client.request({ verb: 'send', snapshot, since, path: await existingPath(session, client, path), resume, accounts });
@@ -60,8 +65,9 @@ the whole stream has arrived, and then the new one. Each state is kept as a
 snapshot. The directory is read-only until "ostraka backup promote".
 
 What has arrived of an interrupted stream is kept out of sight. The error gives
-the token with which the sender continues.`,
-  examples: ['tank --into photos < monday.stream', 'tank --into photos --abort'],
+the token with which the sender continues. The exit code is 4 if the stream is
+truncated, altered, out of order or from another tree.`,
+  examples: ['tank --into photos < mon.stream', 'tank --into photos --abort'],
 }).action(async (session, { into: given, force = false, accounts = false, abort, token }) => {
   const { output, pool } = session;
   if (!abort && !token) needInput(session, 'Pipe the stream of "ostraka send" to this command, or redirect it from a file.');
@@ -80,7 +86,8 @@ the token with which the sender continues.`,
     }
     const input = fstatSync(0);
     await client.request({ verb: 'receive', into, force, accounts, bytes: input.isFile() ? input.size : undefined });
-    const result = must((await exchange(client, { from: process.stdin }, progressBar(output))).received, 'it has received');
+    const { received } = await exchange(client, { from: process.stdin }, progressBar(output)).catch(refusesTransfer(STREAM_FAULTS));
+    const result = must(received, 'it has received');
     output.warnings(result.notes);
     output.line(`${into} now has the state of ${formatTime(result.state_at)}. Snapshot "${result.snapshot}" keeps it.`);
     return output.result({ pool, ...result });
@@ -108,7 +115,8 @@ Example:
   // A forced command is confined even if it names no directory.
   const isConfined = into !== undefined || requested !== undefined;
   const work = async (client: Parameters<Parameters<Session['open']>[0]>[0]): Promise<void> => {
-    const confinedTo = isConfined ? await existingPath(session, client, into) : undefined;
+    // What a key reaches must not depend on the directory in which sshd starts the command.
+    const confinedTo = into?.startsWith('/') === true ? await existingPath(session, client, into) : isConfined ? (into ?? '/') : undefined;
     await client.request({ verb: 'backup-serve', pool: session.pool, into: confinedTo, keep, accounts, client: peer?.split(' ')[0] });
     await exchange(client, { from: process.stdin, to: process.stdout });
   };

@@ -1,10 +1,11 @@
 /** Starts the system's ssh, which runs `ostraka backup serve` on the other machine. ssh_config decides all that the address does not say. */
 import { spawn } from 'node:child_process';
 import { getPriority, setPriority } from 'node:os';
-import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
-import { BytePipe } from '../byte-pipe.js';
-import type { SshAddress } from './address.js';
+import type { Clock } from '../base/async/clock.js';
+import { asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
+import { BytePipe } from '../replication/byte-pipe.js';
+import type { SshAddress } from '../replication/ssh/address.js';
+import type { Connection } from '../replication/ssh/channel.js';
 
 /** A daemon has nobody to ask, and must notice a dead link. A terminal would alter the bytes, and a master process would outlive the run. */
 const OPTIONS = [
@@ -25,27 +26,23 @@ const EXIT_MS = 10_000;
 /** How long output is awaited after the exit. A proxy command may keep the pipes open. */
 const DRAIN_MS = 1000;
 
-export interface Connection {
-  readonly input: BytePipe;
-  readonly output: BytePipe;
-  /** Resolves when the other end has finished. It never rejects. */
-  close(): Promise<void>;
-}
-
 export function sshArguments({ user, host, port, pool }: SshAddress): string[] {
   const place = [...(user === undefined ? [] : ['-l', user]), ...(port === undefined ? [] : ['-p', String(port)])];
   return ['-T', '-x', '-a', ...OPTIONS.flatMap((option) => ['-o', option]), ...place, '--', host, `ostraka backup serve ${pool}`];
 }
 
-function failureOf({ host }: SshAddress, status: number | string, errors: string): OperatingError {
+function failureOf({ user, host, port }: SshAddress, status: number | string, errors: string): OperatingError {
   const said = errors.trim().replace(/\s+/g, ' ') || `it has ended with ${status}`;
+  if (status === 127 && said.startsWith('/usr/bin/env: ') && /\bssh\b/.test(said))
+    return new OperatingError('ENOENT', 'this machine has no program "ssh"', { hint: 'Install the OpenSSH client.' });
   if (status === 127)
     return new OperatingError('ENOENT', `${host} cannot run ostraka: ${said}`, {
       hint: 'Install Ostraka there, on the PATH of an ssh session.',
     });
   if (status !== 255) return new OperatingError('ECONNRESET', `the session with ${host} has ended: ${said}`);
+  const login = `ssh ${port === undefined ? '' : `-p ${port} `}${user === undefined ? '' : `${user}@`}${host}`;
   return new OperatingError(/Permission denied|Host key/i.test(said) ? 'EACCES' : 'EHOSTUNREACH', `ssh to ${host} has failed: ${said}`, {
-    hint: `The user who runs the pool must be able to run "ssh ${host}" without any question or password.`,
+    hint: `The user who runs the pool must be able to run "${login}" without any question or password.`,
   });
 }
 
@@ -65,14 +62,15 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
   const [input, output] = [new BytePipe(), new BytePipe()];
   let child;
   try {
-    child = spawn('ssh', sshArguments(address), { env, cwd: '/' });
+    // `spawn` blocks until its program is loaded, so it must not search a PATH that may lead into the pool. Ctrl-C must reach only this process.
+    child = spawn('/usr/bin/env', ['ssh', ...sshArguments(address)], { env, cwd: '/', detached: true });
   } catch (thrown) {
     throw asOperatingError(thrown);
   }
   const ended = new Promise<number | string | OperatingError>((resolve) => {
     child.on('error', (error) => {
       const { code, message } = asOperatingError(error);
-      resolve(new OperatingError(code, `ssh cannot be started: ${message}`, { hint: 'Install the OpenSSH client.' }));
+      resolve(new OperatingError(code, `ssh cannot be started: ${message}`));
     });
     child.on('close', (code, killer) => resolve(code ?? killer ?? 0));
     child.on('exit', (code, killer) => clock.after(DRAIN_MS, () => resolve(code ?? killer ?? 0)));
