@@ -40,10 +40,11 @@ t.test('the first two points equal the streams of format 1', async (t) => {
     const [{ transfer }, sender] = [await reader.header(), await store.outgoing(point)];
     await receive(received, transfer, reader.changes(), lost.sent);
     await receive(pool, sender.transfer, sender.changes(), lost.restored);
-    if (at === 0) t.ok(lost.sent.length > 0 && t.strictSame(lost.restored, lost.sent));
     t.strictSame(await describeTree(pool.namespace, []), await describeTree(received.namespace, []));
     t.equal(String(await store.accounts(point)), `accounts of ${name}`);
   }
+  t.equal(lost.sent.length, 1);
+  t.strictSame(lost.restored, lost.sent);
 });
 
 t.test('a rewritten pack is read, an interrupted transfer continues, and a point is a base', async (t) => {
