@@ -2,7 +2,7 @@
 import { KiB, MiB } from '../base/limits.js';
 
 /** A pack is closed at this stored size. A PUT then costs far less than a month of its storage, and three packs fit in memory. */
-export const PACK_BYTES = 16 * MiB;
+export const PACK_BYTES = 8 * MiB;
 /** Content that compresses very well closes a pack at this size, which keeps its index within the first read. */
 export const PACK_CONTENT_BYTES = 64 * MiB;
 /** The packs that are uploaded while the next is filled. */
@@ -24,12 +24,12 @@ export const BLOCK_BYTES_MAX = 32 * MiB;
 export const TREE_NODE_BYTES = 2 * KiB;
 /** The children of one branch that are updated at a time. */
 export const MERGE_WIDTH = 8;
-/** The changed rows that gather before they are merged into the tree. Sorting them takes a few tens of milliseconds. */
-export const EDITS_MAX = 49_152;
-export const EDIT_BYTES_MAX = 8 * MiB;
+/** The changed rows that gather before they are merged into the tree. Sorting them takes about ten milliseconds. */
+export const EDITS_MAX = 16_384;
+export const EDIT_BYTES_MAX = 4 * MiB;
 /** The caches of a reader. A decoded node takes about four times its bytes. */
 export const INDEX_CACHE_BYTES = 8 * MiB;
-export const FRAME_CACHE_BYTES = 16 * MiB;
+export const FRAME_CACHE_BYTES = 8 * MiB;
 export const NODE_CACHE_BYTES = 2 * MiB;
 /** A reader that moves through a tree's pack fetches up to this many frames at once. */
 export const READ_AHEAD_FRAMES = 32;
@@ -43,13 +43,13 @@ export const CHECKPOINT_MS = 60_000;
 /** The requests at a time, which hide the latency of a distant store. */
 export const REQUESTS_MAX = 16;
 /** The content of one GET, and of all that run at a time. */
-export const READ_BYTES = 4 * MiB;
-export const READING_BYTES_MAX = 16 * MiB;
+export const READ_BYTES = 2 * MiB;
+export const READING_BYTES_MAX = 12 * MiB;
 /** Two ranges share a GET if no more than this lies between them. */
 export const READ_GAP_BYTES = 64 * KiB;
 /** A restore fetches the data of this many changes, or READ_BYTES, together. It keeps a few such windows ahead. */
-export const WINDOW_CHANGES = 4096;
-export const WINDOWS_AHEAD = 3;
+export const WINDOW_CHANGES = 2048;
+export const WINDOWS_AHEAD = 4;
 /** The entries of a directory whose nodes are fetched together. */
 export const ENTRIES_AT_ONCE = 4096;
 

@@ -104,7 +104,7 @@ t.test('a sweep in several passes keeps the same', async (t) => {
 
 t.test('a transfer that was killed continues within a large file', async (t) => {
   const backup = await TestBackup.create();
-  const content = noise(1, PACK_BYTES + 8 * MiB);
+  const content = noise(1, PACK_BYTES + 7 * MiB);
   const sender = senderOf(transferOf('one'), [top(), ...file(2, 'large', content)]);
   let killed: TestBackup | undefined;
   backup.bucket.onAnswer = (request) => {
@@ -115,7 +115,7 @@ t.test('a transfer that was killed continues within a large file', async (t) => 
   t.strictSame([await store.points(), await store.interrupted()], [[], sender.transfer]);
   await store.expire([]);
   const point = await pump(store, sender);
-  t.ok(store.traffic.sentBytes < 9 * MiB, `it sends ${store.traffic.sentBytes} bytes`);
+  t.ok(store.traffic.sentBytes < 8 * MiB, `it sends ${store.traffic.sentBytes} bytes`);
   t.strictSame(await restored(store, point), { large: digestOf(content) });
 });
 

@@ -79,7 +79,7 @@ export class Objects {
     } catch (thrown) {
       const error = asOperatingError(thrown);
       this.throwIfAborted();
-      throw statusOf(error) === 413 ? this.failure(error.code, error.message, 'Allow requests of 32 MiB there.') : error;
+      throw statusOf(error) === 413 ? this.failure(error.code, error.message, 'Allow requests of 16 MiB there.') : error;
     }
   }
 

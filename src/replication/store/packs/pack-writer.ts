@@ -6,7 +6,7 @@ import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { ENCODE_BYTES, ENCODES_MAX, PACK_BYTES, PACK_CONTENT_BYTES, UPLOADS_MAX } from '../../limits.js';
 import type { Objects } from './objects.js';
 import { encodeIndex, type Extent, newPackId, type PackId, packKey, type Ranges } from './pack-format.js';
-import { encodeFrames, type Sealer } from './sealer.js';
+import { encodeFrames, type Sealer, storedBytesMax } from './sealer.js';
 
 /** Work that runs beside its caller. The first failure is thrown by every later `below`. */
 export class Pending {
@@ -42,12 +42,15 @@ export class PackBuilder {
   readonly #key: Buffer;
   readonly #parts: { table: Buffer; stored: Buffer }[] = [];
   readonly #encoding = new Pending();
-  readonly #spare: Buffer[] = [];
+  /** The buffers that hold the parts. */
+  readonly #held: Buffer[] = [];
   #buffer: Buffer | undefined;
 
+  /** @param spare is shared by packs with frames of one size. Their buffers live long enough for V8 to collect them only late. */
   constructor(
     private readonly sealer: Sealer,
     private readonly frameBytes: number,
+    private readonly spare: Buffer[] = [],
   ) {
     this.#salt = sealer.newSalt();
     this.#key = sealer.keyOf(this.#salt);
@@ -55,12 +58,17 @@ export class PackBuilder {
 
   append(data: Buffer): void {
     for (let at = 0; at < data.length;) {
-      this.#buffer ??= this.#spare.pop() ?? Buffer.allocUnsafeSlow(ENCODE_BYTES);
-      const copied = data.copy(this.#buffer, this.contentBytes % ENCODE_BYTES, at);
+      this.#buffer ??= this.#take();
+      const filled = this.contentBytes % ENCODE_BYTES;
+      const copied = data.copy(this.#buffer, filled, at, at + ENCODE_BYTES - filled);
       at += copied;
       this.contentBytes += copied;
       if (this.contentBytes % ENCODE_BYTES === 0) this.#encode();
     }
+  }
+
+  #take(): Buffer {
+    return this.spare.pop() ?? Buffer.allocUnsafeSlow(storedBytesMax(ENCODE_BYTES, this.frameBytes));
   }
 
   #encode(): void {
@@ -68,11 +76,15 @@ export class PackBuilder {
     if (buffer === undefined) return;
     this.#buffer = undefined;
     const content = buffer.subarray(0, this.contentBytes - part * ENCODE_BYTES);
+    const room = this.#take();
     this.#encoding.add(
-      encodeFrames(this.#key, this.frameBytes, (part * ENCODE_BYTES) / this.frameBytes, content).then((encoded) => {
-        this.#parts[part] = encoded;
-        this.storedBytes += encoded.stored.length;
-        this.#spare.push(buffer);
+      encodeFrames(this.#key, this.frameBytes, (part * ENCODE_BYTES) / this.frameBytes, content, room).then(({ table, stored }) => {
+        // A short view would occupy the whole buffer.
+        const isShort = stored.length < 0.8 * room.length;
+        this.#parts[part] = { table, stored: isShort ? Buffer.from(stored) : stored };
+        this.storedBytes += stored.length;
+        this.spare.push(buffer);
+        (isShort ? this.spare : this.#held).push(room);
       }),
     );
   }
@@ -85,11 +97,11 @@ export class PackBuilder {
   async upload(objects: Objects, key: string, ranges: Ranges): Promise<number> {
     this.#encode();
     await this.#encoding.below(1);
-    this.#spare.length = 0;
     const table = Buffer.concat(this.#parts.map((part) => part.table));
     const index = await this.sealer.sealBlock(key, encodeIndex({ salt: this.#salt, frameBytes: this.frameBytes, ranges, table }));
     const content = [index, ...this.#parts.splice(0).map((part) => part.stored)];
     await objects.create(key, content);
+    this.spare.push(...this.#held.splice(0));
     return lengthOf(content);
   }
 }
@@ -99,6 +111,7 @@ export class PackWriter {
   uploadedBytes = 0;
   #open: { readonly id: PackId; readonly builder: PackBuilder } | undefined;
   readonly #uploads = new Pending();
+  readonly #spare: Buffer[] = [];
 
   constructor(
     private readonly store: { readonly objects: Objects; readonly sealer: Sealer; readonly random: Random },
@@ -108,7 +121,10 @@ export class PackWriter {
 
   /** `data` must not be empty. It is copied. */
   append(data: Buffer): Extent {
-    this.#open ??= { id: newPackId(this.run, this.store.random), builder: new PackBuilder(this.store.sealer, this.frameBytes) };
+    this.#open ??= {
+      id: newPackId(this.run, this.store.random),
+      builder: new PackBuilder(this.store.sealer, this.frameBytes, this.#spare),
+    };
     const { id, builder } = this.#open;
     builder.append(data);
     return { pack: id, offset: builder.contentBytes - data.length, bytes: data.length };

@@ -45,21 +45,24 @@ export function frameOffsets({ frameBytes, contentBytes, table }: Frames): Uint3
   return offsets;
 }
 
-/** `content` must not be empty, and must not change meanwhile. */
+/** The most that content can take as frames. */
+export const storedBytesMax = (contentBytes: number, frameBytes: number): number =>
+  contentBytes + Math.ceil(contentBytes / frameBytes) * TAG_BYTES;
+
+/** `content` must not be empty, and must not change meanwhile. The stored frames are a view of `room`. */
 export async function encodeFrames(
   key: Buffer,
   frameBytes: number,
   first: number,
   content: Buffer,
+  room: Buffer = Buffer.allocUnsafeSlow(storedBytesMax(content.length, frameBytes)),
 ): Promise<{ table: Buffer; stored: Buffer }> {
   const table = Buffer.alloc(tableBytes(content.length, frameBytes));
   const frames = { key, frameBytes, first, contentBytes: content.length, table };
-  const work = Buffer.allocUnsafeSlow(content.length + (table.length / 2) * TAG_BYTES);
+  const work = room.subarray(0, storedBytesMax(content.length, frameBytes));
   checked(await nativeIo().compressChunks(true, shapeOf(frames), table, COMPRESSION_LEVEL, content, work));
   checked(await nativeIo().packChunks(true, shapeOf(frames), table, key, content, work));
-  const stored = work.subarray(0, frameOffsets(frames)?.at(-1));
-  // A short view would keep the whole buffer alive.
-  return { table, stored: stored.length < 0.8 * work.length ? Buffer.from(stored) : stored };
+  return { table, stored: work.subarray(0, frameOffsets(frames)?.at(-1)) };
 }
 
 /** Returns undefined unless all frames are complete and authentic. */
