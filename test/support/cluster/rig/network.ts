@@ -23,6 +23,8 @@ export interface NetworkHost {
   readonly address: string;
   /** The command that runs a program on the host. It does not fork. */
   readonly prefix: readonly string[];
+  /** The bridge's end of the host's link. */
+  readonly link: string;
 }
 
 export class Network {
@@ -50,8 +52,8 @@ export class Network {
     holder.unref();
     const pid = String(holder.pid);
     await until('the namespace exists', async () => (await readFile(`/proc/${pid}/comm`, 'utf8')) === 'sleep\n', 60_000, 10);
-    const host = { address: `${this.#subnet}.${number}`, prefix: ['nsenter', '--target', pid, '--net'] };
     const link = `port${++links}`;
+    const host = { address: `${this.#subnet}.${number}`, prefix: ['nsenter', '--target', pid, '--net'], link };
     await ip(
       [],
       `link add ${link} type veth peer name eth0 address 02:00:00:00:00:0${number} netns ${pid}`,

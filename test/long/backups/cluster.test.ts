@@ -1,0 +1,70 @@
+/** Uses a cluster as the source and as the receiver of backups, while its leader changes. */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import t from 'tap';
+import { MiB } from '../../../src/base/limits.js';
+import type { CopiesReport } from '../../../src/pool/backups/backup-report.js';
+import { environmentIn, killAllIn } from '../../disk/s3/test-store.js';
+import { TestSshd } from '../../replication/ssh/sshd.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { exists, TestPool, until } from '../../support/pool.js';
+import { describeTree, differences, randomFile } from '../../support/tree.js';
+import { copiesOf, isClean, reaches, skip, snapshotsOf } from './rig.js';
+
+const FILE_BYTES = 32 * MiB;
+
+void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async (t) => {
+  const vault = await TestPool.create(t, { name: 'tank', disks: 3 });
+  const vaultSshd = await TestSshd.start(t, vault.env);
+  // The nodes inherit this process's PATH.
+  vaultSshd.admit(process.env);
+  const { nodes } = await loopbackCluster(t, 2);
+  const [a, b] = nodes as [LoopbackNode, LoopbackNode];
+  await a.lead();
+  for (const node of nodes) await node.json('mount', CLUSTER, node.mountpoint);
+
+  await t.test('a receiver whose leader moves during the transfer', async (t) => {
+    (await TestSshd.start(t, environmentIn(b.folder))).admit(vault.env);
+    await vault.mount();
+    await randomFile(vault.at('own', 'large'), FILE_BYTES);
+    const add = ['backup', 'add', 'tank', 'near', '--replace', '--path', 'own', '--to', `ssh://${TestSshd.HOST}/${CLUSTER}/received`];
+    await vault.ostraka([...add, '--limit', '2M']);
+    const running = vault.ostraka(['backup', 'run', 'tank', 'near'], { mayFail: true });
+    const isFar = async (): Promise<boolean> => ((await copiesOf(vault)).backups[0]?.running?.done_bytes ?? 0) > 12 * MiB;
+    t.ok(await reaches(running, isFar), 'the session reaches the leader through another node');
+    await b.lead();
+    t.comment((await running).stderr);
+    await vault.ostraka(add);
+    const { sent_bytes: sent } = (await vault.json(['backup', 'run', 'tank', 'near'])) as { sent_bytes: number };
+    t.ok(sent < FILE_BYTES - 4 * MiB, `the next run sends only ${sent} bytes`);
+    const wanted = await describeTree(vault.at('own'));
+    for (const { mountpoint } of nodes) t.same(differences(wanted, await describeTree(join(mountpoint, 'received'))), []);
+    await t.rejects(writeFile(join(b.mountpoint, 'received', 'new'), ''), { code: 'EROFS' });
+    await randomFile(vault.at('own', 'large'), 1000);
+    await vault.json(['backup', 'run', 'tank', 'near']);
+    const changed = await describeTree(vault.at('own'));
+    for (const { mountpoint } of nodes) t.same(differences(changed, await describeTree(join(mountpoint, 'received'))), []);
+  });
+
+  await t.test('the schedule of a source follows a failover', async (t) => {
+    await randomFile(join(b.mountpoint, 'sent', 'large'), FILE_BYTES);
+    const to = `ssh://${TestSshd.HOST}/tank/copy`;
+    await a.json('backup', 'add', CLUSTER, 'vault', '--path', 'sent', '--to', to, '--every', '1m', '--limit', '2M');
+    const before = (await vault.status()).used_bytes;
+    await until('a part has arrived', async () => (await vault.status()).used_bytes >= before + 8 * MiB, 120_000, 200);
+    await killAllIn(b.folder);
+    t.notOk(await exists(vault.at('copy', 'large')));
+    await a.leads();
+    await until('the new leader has completed the copy', () => exists(vault.at('copy', 'large')), 300_000);
+    await writeFile(join(a.mountpoint, 'sent', 'later'), 'later');
+    await a.json('backup', 'run', CLUSTER, 'vault');
+    t.same(differences(await describeTree(join(a.mountpoint, 'sent')), await describeTree(vault.at('copy'))), []);
+    t.match(await a.json<CopiesReport>('backup', 'list', CLUSTER), { backups: [{ last_failure: null, last_good: { is_full: false } }] });
+    await a.json('backup', 'remove', CLUSTER, 'vault');
+    t.notMatch(JSON.stringify(await a.json('snapshot', 'list', CLUSTER)), /backup-vault|receiving/, 'no snapshot is left behind');
+  });
+  t.match(await a.ostraka(['check', CLUSTER], true), { code: 0 });
+  t.notMatch((await snapshotsOf(vault)).join(), /receiving/);
+  await isClean(t, vault);
+});
