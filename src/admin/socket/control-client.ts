@@ -36,7 +36,8 @@ export class ControlClient implements Client {
     this.#receive().catch((thrown: unknown) => (isErrno(thrown, 'ECONNRESET') ? socket.destroy() : this.#fail(asOperatingError(thrown))));
     socket.on('error', (error) => {
       // The close that follows a reset has the clearer message.
-      if (!isErrno(error, 'ECONNRESET')) this.#fail(asOperatingError(error));
+      const failure = asOperatingError(error);
+      if (failure.code !== 'ECONNRESET') this.#fail(failure);
     });
     this.#closed = new Promise((resolve) => {
       socket.on('close', () => {

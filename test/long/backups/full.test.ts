@@ -86,7 +86,12 @@ void t.test('a store without room', { skip }, async (t) => {
   await run('mv', [data, small]);
   await mkdir(data);
   await run('mount', ['--bind', join(small, 'disk'), data]);
-  t.teardown(() => store.kill().then(() => run('umount', ['-l', data])).then(() => undefined));
+  t.teardown(() =>
+    store
+      .kill()
+      .then(() => run('umount', ['-l', data]))
+      .then(() => undefined),
+  );
   await store.start();
   await randomFile(source.at('first'), 3 * MiB);
   await pair.run();

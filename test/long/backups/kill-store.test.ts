@@ -10,7 +10,8 @@ const FILE_BYTES = 72 * MiB;
 void t.test('a backup to a store survives kill -9', { skip }, async (t) => {
   const pair = await Pair.create(t, 'store');
   const { source, store } = pair;
-  const lastRecord = async (): Promise<number> => Math.max(...[...(await store.objects(`${COPY}/log/`)).keys()].map((key) => Number(key.slice(-10))));
+  const lastRecord = async (): Promise<number> =>
+    Math.max(...[...(await store.objects(`${COPY}/log/`)).keys()].map((key) => Number(key.slice(-10))));
   await writeMany(source.at('many'), 100, 'text');
   await pair.run();
   const victims = {

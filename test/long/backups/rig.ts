@@ -165,7 +165,11 @@ export class Pair {
   async hasCopy(t: Test, wanted?: ReadonlyMap<string, string>): Promise<void> {
     const into = this.target instanceof TestSshd ? COPY : `restored${this.#restores}`;
     if (into !== COPY) t.match(await this.restore(into), { code: 0 });
-    t.same(differences(wanted ?? (await describeTree(this.source.mountpoint)), await describeTree(this.other.at(into))), [], 'the copy is equal');
+    t.same(
+      differences(wanted ?? (await describeTree(this.source.mountpoint)), await describeTree(this.other.at(into))),
+      [],
+      'the copy is equal',
+    );
   }
 
   async storedBytes(): Promise<number> {
@@ -177,11 +181,21 @@ export class Pair {
     const { source, other, target } = this;
     t.match(await source.json(['backup', 'check', source.name, COPY]), { problems: { length: 0 } }, 'the backup restores');
     t.match((await copiesOf(source)).backups, [{ last_failure: null, running: null }]);
-    t.equal((await snapshotsOf(source)).length, 1 + (target instanceof TestSshd ? this.#restores + unreported : 0), 'the source keeps only the base');
+    t.equal(
+      (await snapshotsOf(source)).length,
+      1 + (target instanceof TestSshd ? this.#restores + unreported : 0),
+      'the source keeps only the base',
+    );
     t.notMatch((await snapshotsOf(other)).join(), /receiv/, 'no snapshot of a publication is left');
-    t.same((await copiesOf(other)).replicas.filter(({ transfer }) => transfer !== null), []);
+    t.same(
+      (await copiesOf(other)).replicas.filter(({ transfer }) => transfer !== null),
+      [],
+    );
     const sessions = (): Promise<number[]> => processesOf([target.folder], /backup serve/);
-    await t.resolves(until('the sessions have ended', async () => (await sessions()).length === 0), 'no process is left');
+    await t.resolves(
+      until('the sessions have ended', async () => (await sessions()).length === 0),
+      'no process is left',
+    );
     await Promise.all([source, other].map((pool) => isClean(t, pool).then(() => strandsNothing(t, pool))));
   }
 }
