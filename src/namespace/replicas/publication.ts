@@ -10,11 +10,11 @@
 import { must } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { INODE_HAS_XATTRS } from '../../index/schema/inode-row.js';
+import { INODE_HAS_XATTRS, ROOT_INO } from '../../index/schema/inode-row.js';
 import { type ApplyCursor, encodeReceived, type Receipt, receivedKey, type ReplicaRow } from '../../index/schema/replica-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { ChangeRecord } from '../api/change-codec.js';
-import type { Ino } from '../api/namespace.js';
+import { CONTROL_NAME, type Ino } from '../api/namespace.js';
 import type { Snapshot } from '../api/snapshots.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -103,6 +103,8 @@ export class Publication {
       await application.apply(await readRecords(parts, file, at));
     }
     await application.sweep();
+    if (directory === ROOT_INO && (await parts.metadataStore.dirent(directory, CONTROL_NAME)) !== undefined)
+      this.#note(`The received /${CONTROL_NAME} hides the control directory, in which the mount shows the snapshots.`);
     await this.#flip();
   }
 

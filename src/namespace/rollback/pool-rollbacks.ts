@@ -14,7 +14,6 @@ import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { checkName } from '../tree/directories.js';
 import { leadsIntoReplica } from '../tree/replica-directories.js';
-import type { CommitScheduler } from '../write/scheduler.js';
 import { BucketMatcher } from './bucket-matcher.js';
 import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
 import { EntryEditor, type Surroundings } from './entry-editor.js';
@@ -23,10 +22,7 @@ import { KeyHistories } from './key-histories.js';
 import { RollbackRun, type RollbackParts } from './rollback-run.js';
 import { OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
 
-type PoolRollbacksOptions = RollbackParts & {
-  readonly snapshots: Pick<PoolSnapshots, 'create'>;
-  readonly scheduler: Pick<CommitScheduler, 'commitAll'>;
-};
+type PoolRollbacksOptions = RollbackParts & { readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'> };
 
 export class PoolRollbacks implements Rollbacks {
   #isRunning = false;
@@ -66,20 +62,13 @@ export class PoolRollbacks implements Rollbacks {
     this.#isRunning = true;
     try {
       await this.check(snapshot, path);
-      const present = await this.#takePresent(options.presentName);
+      await this.parts.snapshots.commitOpenFiles();
+      const present = await this.parts.snapshots.create(options.presentName, false, 'index');
       options.onPresent?.(present);
       return await rollBack(new RollbackRun(this.parts, snapshot, present, options), path);
     } finally {
       this.#isRunning = false;
     }
-  }
-
-  /** Unlike other snapshots, this one also holds what was written to files that are still open. */
-  async #takePresent(name: string): Promise<Snapshot> {
-    const { activeInodes, changes, scheduler, snapshots } = this.parts;
-    for (const { ino, openForWriting } of activeInodes.all()) if (openForWriting) await changes.flushKernel?.(ino);
-    await scheduler.commitAll(activeInodes.all().filter(({ top }) => top !== undefined));
-    return snapshots.create(name, false, 'index');
   }
 }
 

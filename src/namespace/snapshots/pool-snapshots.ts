@@ -124,6 +124,13 @@ export class PoolSnapshots implements api.SnapshotStore {
     return snapshot;
   }
 
+  /** Lets the next snapshot hold what was written to files that are still open, because the caller may then remove those. */
+  async commitOpenFiles(): Promise<void> {
+    const { activeInodes, changes, scheduler } = this.#options;
+    for (const { ino, openForWriting } of activeInodes.all()) if (openForWriting) await changes.flushKernel?.(ino);
+    await scheduler.commitAll(activeInodes.all().filter(({ top }) => top !== undefined));
+  }
+
   /** @param needsRoom with 'index', a pool that has no room for file data takes the snapshot too */
   async create(name: string, scheduled = false, needsRoom: 'data' | 'index' = 'data'): Promise<api.Snapshot> {
     const { activeInodes, scheduler, writeBack, metadataStore } = this.#options;

@@ -8,6 +8,7 @@ import { checkRows } from '../check.js';
 import {
   codeOf,
   collect,
+  contentOf,
   countScanned,
   O_RDONLY,
   O_RDWR,
@@ -173,6 +174,24 @@ t.test('changes go back to a directory that is unchanged, and need force otherwi
     'a snapshot',
   );
   t.ok(await namespace.snapshots.tree(kept).lookup(ROOT, 'stray'), 'a snapshot keeps what was discarded');
+});
+
+t.test('a directory that becomes a replica loses no write that was still in memory', async (t) => {
+  const { source, target, namespace, big } = await replicated(t);
+  await target.namespace.replicas.promote(INTO);
+  await target.namespace.mkdir(await inoAt(target.namespace, INTO), '.ostraka', 0o755, root);
+  await target.namespace.snapshots.create('back');
+  const stream = await streamOf(await outgoing(target, 'back', 'one', INTO, TARGET));
+  const handle = await namespace.open(big, O_RDWR, root);
+  await namespace.write(big, handle, 0, Buffer.from('unsaved'), root);
+  t.match(await refusalOf(receiveStream(source, stream, [], { pool: SOURCE, adopt: true })), /^ESTALE: \/ has changed/);
+  await namespace.write(big, handle, 0, Buffer.from('newest!'), root);
+  const { notes } = await receiveStream(source, stream, [], { pool: SOURCE, force: true });
+  t.match(notes, [/hides the control directory/]);
+  await namespace.release(big, handle);
+  await namespace.replicas.promote([]);
+  await namespace.snapshots.restore(must(namespace.snapshots.get('before-receive'), 'a snapshot'), ['dir', 'big'], ['kept']);
+  t.equal((await contentOf(namespace, await inoAt(namespace, ['kept']))).toString('latin1', 0, 7), 'newest!');
 });
 
 t.test('no stream removes or unlocks a file that is retained in compliance mode', async (t) => {

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { passStep, START } from '../../../../src/frontend/s3/lifecycle/pass.js';
 import { setReplica } from '../../../namespace/replica-rows.js';
-import { outgoing, receiveStream, streamOf } from '../../../namespace/replicas/support.js';
+import { changesOf, encodeStream, outgoing, receiveStream, streamOf } from '../../../namespace/replicas/support.js';
 import { rollBack } from '../../../namespace/rollback/rig.js';
 import { AccessRig, allow, policyOf, toEveryone } from '../access/fixture.js';
 import { Bucket, codeOf, ServedRig } from './fixture.js';
@@ -91,4 +91,21 @@ t.test('received settings harm no request, and grant nothing in another bucket',
     t.same(await Promise.all(calls.map(codeOf)), ['none', 'NoSuchCORSConfiguration', 'none', 'none'], text);
     t.equal((await fetch(`${target.url}/photos-2/key`, preflight)).status, 403);
   }
+});
+
+t.test('a received key without a file or a delete marker is listed, and is not found', async (t) => {
+  const [source, target] = [await AccessRig.open(t), await AccessRig.open(t)];
+  const [main, admin] = [await source.user('main', 'own-buckets'), await target.user('admin', 'admin')];
+  await main.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
+  const { VersionId } = await main.putObject({ Bucket, Key: 'key', Body: 'text' });
+  await main.deleteObject({ Bucket, Key: 'key' });
+  await source.objects.pool.namespace.snapshots.create('one');
+  const sender = await outgoing(source.objects.pool, 'one');
+  const changes = (await changesOf(sender)).filter(({ kind }) => kind !== 'marker');
+  await receiveStream(target.objects.pool, encodeStream(sender.transfer, changes), ['copy'], { promote: true });
+  const name = { Bucket: 'photos-2', Key: 'key' };
+  t.equal(await codeOf(admin.headObject(name)), '404');
+  t.match(await admin.listObjectVersions(name), { Versions: [{ VersionId }] });
+  await admin.putObject({ ...name, Body: 'new' });
+  t.match(await admin.listObjectVersions(name), { Versions: [{ IsLatest: true }, { VersionId }] });
 });
