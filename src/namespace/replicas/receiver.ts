@@ -128,7 +128,8 @@ export class Receiver implements Incoming<Received> {
     if (found !== undefined) await metadataStore.exclusively(() => checkPlace(metadataStore, shown, found, true));
     const { base, discards } = await admit(metadataStore, options, found);
     // A replica would refuse the writes that are still in memory.
-    if (found !== undefined && found.size > 0 && metadataStore.replicas.get(found.ino) === undefined) await parts.snapshots.commitOpenFiles();
+    if (found !== undefined && found.size > 0 && metadataStore.replicas.get(found.ino) === undefined)
+      await parts.snapshots.commitOpenFiles();
     // The check is repeated at the end, but a refusal should not wait for the whole stream.
     if (found !== undefined && base !== undefined && !discards) await checkUnchanged(parts, shown, found.ino, base);
     const receiver = new Receiver(parts, options, await openReceipt(parts, options, found), host);

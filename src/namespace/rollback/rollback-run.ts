@@ -5,6 +5,7 @@ import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { sameTime } from '../api/file-clock.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket } from '../api/object-store.js';
+import { ReplicaError } from '../api/replica-error.js';
 import type { RollbackOptions, RollbackProgress } from '../api/rollback.js';
 import type { Snapshot } from '../api/snapshots.js';
 import { DIRECTORY_DEPTH_MAX, ROLLBACK_NAMES_MAX } from '../limits.js';
@@ -79,7 +80,7 @@ export class RollbackRun extends RestoreRun {
       return undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (!PATH_ERRORS.has(error.code) && error.code !== 'ENOTEMPTY' && error.code !== 'EMLINK') throw error;
+      if (!PATH_ERRORS.has(error.code) && !['ENOTEMPTY', 'EMLINK'].includes(error.code) && !(error instanceof ReplicaError)) throw error;
       return error.message;
     }
   }

@@ -3,6 +3,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { codeOf, contentOf, countScanned, O_WRONLY, openPool, pattern, ROOT, root, writeFile, type Pool } from '../fixture.js';
 import { VersionRig } from '../objects/version-fixture.js';
+import { setReplica } from '../replica-rows.js';
 import { outgoing, receiveStream, streamOf } from '../replicas/support.js';
 import { inoAt } from '../snapshots/restore-rig.js';
 import { rollBack, stateOf } from './rig.js';
@@ -157,4 +158,19 @@ void t.test('a replica is left alone, and a path in one is refused', async (test
   const omissions = ['/copies/one: the directory is a replica, which only its sender changes'];
   test.has(await rollBack(pool, 's'), { omissions, omitted: 1, failed: 0, removed: 1 });
   test.equal(await read(pool, 'copies/one/folder/file'), 'file');
+});
+
+void t.test('a file that also has a name in a replica stays, and the rest is rolled back', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  const [own, adopted] = [await mkdir(pool, ROOT, 'own'), await mkdir(pool, ROOT, 'adopted')];
+  const shared = await write(pool, own, 'a');
+  await namespace.link(shared, adopted, 'a', root);
+  await write(pool, own, 'b');
+  await namespace.snapshots.create('s');
+  await namespace.setattr(shared, { mode: 0o600 }, root);
+  await namespace.unlink(own, 'b', root);
+  await setReplica(namespace, adopted);
+  test.same((await rollBack(pool, 's', 'own')).failures, ['/own/a: a replica is read-only until it is promoted']);
+  test.equal(await read(pool, 'own/b'), 'b');
 });
