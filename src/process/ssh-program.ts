@@ -31,15 +31,19 @@ export function sshArguments({ user, host, port, pool }: SshAddress): string[] {
   return ['-T', '-x', '-a', ...OPTIONS.flatMap((option) => ['-o', option]), ...place, '--', host, `ostraka backup serve ${pool}`];
 }
 
-function failureOf({ user, host, port }: SshAddress, status: number | string, errors: string): OperatingError {
-  const said = errors.trim().replace(/\s+/g, ' ') || `it has ended with ${status}`;
+/** ssh exits with 255 if it cannot log in, but also if the link breaks or the other machine's command is killed. */
+export function failureOf({ user, host, port }: SshAddress, status: number | string, errors: string, hasAnswered: boolean): OperatingError {
+  const said = errors.trim().replace(/\s+/g, ' ') || (hasAnswered ? 'the connection was lost' : `it has ended with ${status}`);
   if (status === 127 && said.startsWith('/usr/bin/env: ') && /\bssh\b/.test(said))
     return new OperatingError('ENOENT', 'this machine has no program "ssh"', { hint: 'Install the OpenSSH client.' });
   if (status === 127)
     return new OperatingError('ENOENT', `${host} cannot run ostraka: ${said}`, {
       hint: 'Install Ostraka there, on the PATH of an ssh session.',
     });
-  if (status !== 255) return new OperatingError('ECONNRESET', `the session with ${host} has ended: ${said}`);
+  // The other machine's command has failed before the session or outside it, and has printed an error of its own.
+  const [, message, hint] = /^ostraka: (.*)(?:[^]*^ +what to do: (.*))?/m.exec(errors) ?? [];
+  if (message !== undefined) return new OperatingError('ECONNRESET', `${host}: ${message}`, { hint: hint && `On ${host}: ${hint}` });
+  if (status !== 255 || hasAnswered) return new OperatingError('ECONNRESET', `the session with ${host} has ended: ${said}`);
   const login = `ssh ${port === undefined ? '' : `-p ${port} `}${user === undefined ? '' : `${user}@`}${host}`;
   return new OperatingError(/Permission denied|Host key/i.test(said) ? 'EACCES' : 'EHOSTUNREACH', `ssh to ${host} has failed: ${said}`, {
     hint: `The user who runs the pool must be able to run "${login}" without any question or password.`,
@@ -80,7 +84,8 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
     child.kill('SIGKILL');
   };
   signal.addEventListener('abort', abort);
-  let errors = '';
+  let [errors, hasAnswered] = ['', false];
+  input.watch(() => (hasAnswered ||= input.bytes > 0));
   // Node makes no streams if it has run out of descriptors.
   const filled = child.pid === undefined ? undefined : input.fill(child.stdout);
   if (child.pid !== undefined) {
@@ -88,7 +93,9 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
     child.stderr.setEncoding('utf8').on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
     void output.drain(child.stdin);
   }
-  void Promise.all([ended, filled]).then(([end]) => input.end(end instanceof OperatingError ? end : failureOf(address, end, errors)));
+  void Promise.all([ended, filled]).then(([end]) =>
+    input.end(end instanceof OperatingError ? end : failureOf(address, end, errors, hasAnswered)),
+  );
   const close = async (): Promise<void> => {
     output.end();
     const cancel = clock.after(EXIT_MS, () => child.kill('SIGKILL'));

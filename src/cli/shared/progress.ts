@@ -93,7 +93,7 @@ function lineView(sink: TextSink): ProgressView {
     show(progress) {
       if (systemClock.monotonicMs() < nextMs) return;
       nextMs = systemClock.monotonicMs() + LINE_INTERVAL_MS;
-      sink.write(`${printable(`${progress.label}: ${describeProgress(progress)}`)}\n`);
+      sink.write(`${printable(joined([progress.label], describeProgress(progress)))}\n`);
     },
     end: () => undefined,
   };

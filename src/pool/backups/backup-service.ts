@@ -5,7 +5,7 @@
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { cancelled } from '../../replication/pump.js';
 import type { StoreHeader } from '../../replication/store/api.js';
 import { BACKUPS_MAX } from '../limits.js';
@@ -71,8 +71,8 @@ export class BackupService implements CopiesReporter {
     this.#isStopped = true;
     this.#stopPolling?.();
     this.#stopPolling = undefined;
-    for (const { abort } of this.#performing.keys())
-      abort.abort(cancelled('the transfer was interrupted, because the daemon is stopping or restarting'));
+    const why = 'the transfer was interrupted, because the daemon is stopping or restarting';
+    for (const { abort } of this.#performing.keys()) abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
     await Promise.all([this.site.replicas.pause(), ...this.#performing.values()]);
   }
 

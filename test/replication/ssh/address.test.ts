@@ -1,7 +1,7 @@
-/** Tests the addresses of other pools, and the arguments that ssh gets for them. */
+/** Tests the addresses of other pools, the arguments that ssh gets for them, and the errors for its failures. */
 import t from 'tap';
 import { normaliseTarget, targetsOverlap } from '../../../src/pool/backups/open-target.js';
-import { sshArguments } from '../../../src/process/ssh-program.js';
+import { failureOf, sshArguments } from '../../../src/process/ssh-program.js';
 import { parseSshAddress } from '../../../src/replication/ssh/address.js';
 
 t.test('an address has a normal form, and ssh gets neither its path nor anything that a shell would interpret', async (t) => {
@@ -54,4 +54,18 @@ t.test('a bad address is refused with its cause, and is not repeated', async (t)
 t.test('two addresses overlap if one lies inside the other', async (t) => {
   const overlaps = ['/tank', '/tank/a', '/tank/a/b', '/tank/ab'].map((path) => targetsOverlap('ssh://v/tank/a', `ssh://v${path}`));
   t.same(overlaps, [true, true, true, false]);
+});
+
+t.test('a failure of ssh names the machine that is at fault', async (t) => {
+  const failure = (status: number, errors: string, hasAnswered = false): unknown =>
+    failureOf(parseSshAddress('ssh://me@vault:2222/tank'), status, errors, hasAnswered);
+  t.match(failure(255, '', true), { code: 'ECONNRESET', message: /the connection was lost$/ });
+  t.match(failure(255, 'Host key verification failed.\r\n'), { code: 'EACCES', hint: '"ssh -p 2222 me@vault"' });
+  t.match(failure(255, 'ssh: connect to host vault port 2222: Connection refused\n'), { code: 'EHOSTUNREACH', message: /refused$/ });
+  t.match(failure(127, "/usr/bin/env: 'ssh': No such file or directory\n"), { message: 'this machine has no program "ssh"' });
+  t.match(failure(127, 'bash: line 1: ostraka: command not found\n'), { message: /^vault cannot run ostraka/ });
+  t.match(failure(3, 'A banner\nostraka: no pool\n  path: /a\n  what to do: Import it.\n'), {
+    message: /^vault: no pool$/,
+    hint: 'On vault: Import it.',
+  });
 });

@@ -73,8 +73,9 @@ The command contacts the target, but copies nothing yet. Over ssh, the user who
 runs the pool must reach HOST without a question or a password.
 
 A store gets its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
-which the pool then keeps, or from a profile in ~/.aws/credentials. Keep a copy
-of the backup's key elsewhere: NOTHING can be restored without it.
+which the pool then keeps, or from a profile in ~/.aws/credentials. With
+--endpoint, only a profile on that machine counts. Keep a copy of the backup's
+key elsewhere: NOTHING can be restored without it.
 
 --keep counts hourly, daily, weekly, monthly and yearly periods. It keeps the
 first point of each, and the newest.`,

@@ -21,8 +21,9 @@ type Show = (progress: TransferProgress) => void;
 export function progressBar(output: Output): Show {
   const rate = new Progress(systemClock);
   return ({ step, done_bytes: done, total_bytes: total, fraction, seconds_left: secondsLeft }) => {
-    if (done < rate.doneBytes) rate.restart(done, 0);
-    rate.advance(done - rate.doneBytes);
+    // The average would take long to forget the time before the first bytes, or between two batches.
+    if (done < rate.doneBytes || rate.doneBytes === 0) rate.restart(done, 0);
+    else if (done > rate.doneBytes) rate.advance(done - rate.doneBytes);
     const moves = step === 'sending' || step === 'receiving' || step === 'checking';
     const amount = formatBytes(done) + (total === null ? '' : ` of ${formatBytes(total)}`);
     const details = present(moves && amount, moves && rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`);
