@@ -74,7 +74,9 @@ function refusal(status: number, name: string, message: string, disk: string): S
   if (name === 'NoSuchKey' || name === 'NoSuchVersion') return fail('ENOENT', 'the store has no such object');
   if (name === 'NoSuchBucket')
     return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
-  if (status === 507 || FULL.test(name)) return fail('ENOSPC', 'the store is full');
+  // MinIO reports an internal error if its disk fills up during an upload.
+  const hasFilledUp = name === 'InternalError' && /no space left on device/i.test(message);
+  if (status === 507 || FULL.test(name) || hasFilledUp) return fail('ENOSPC', 'the store is full');
   if (status === 429 || THROTTLED.test(name))
     return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });
   if (status === 503) return fail('ETIMEDOUT', 'the store is overloaded or unavailable', { transience: 'unavailable' });

@@ -100,7 +100,7 @@ void t.test('a store without room', { skip }, async (t) => {
     const old = await describeTree(source.mountpoint);
     await run('fallocate', ['-l', '120M', join(small, 'ballast')]);
     await randomFile(source.at('second'), 64 * MiB);
-    await fails(t, pair, 'ENOSPC', /store .*(full|space|room)/);
+    await fails(t, pair, 'ENOSPC', /the store is full/);
     await pair.hasCopy(t, old);
     await rm(join(small, 'ballast'));
     await runsAgain(t, pair);

@@ -75,7 +75,7 @@ export async function writeMany(directory: string, count: number, text: string):
 export async function isClean(t: Test, pool: TestPool): Promise<void> {
   const { code, stdout } = await pool.ostraka(['check', pool.name], { mayFail: true, limitMs: LIMIT_MS });
   t.equal(code, 0, `check finds nothing in ${pool.name}`, { stdout });
-  t.notMatch((await pool.daemonLog()).join('\n'), 'internal error');
+  t.notMatch((await pool.daemonLog()).join('\n'), /"msg":"internal error/);
 }
 
 /** Deletes all that a user can see. Whatever then still takes up space is stranded. */
