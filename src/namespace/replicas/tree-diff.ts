@@ -37,6 +37,13 @@ export interface DiffParts {
   readonly classes: Pick<ClassNames, 'nameOf'>;
 }
 
+interface FirstLink {
+  readonly row: InodeRow;
+  readonly place: NamePlace | VersionPlace;
+  /** A file of the base with which it may share data. */
+  readonly replaced?: InodeRow | undefined;
+}
+
 /** Lists a whole tree. */
 export class TreeListing {
   /** The files that have got their `node`, as far as they can be met again. */
@@ -65,10 +72,10 @@ export class TreeListing {
     const { place, ino, deleted } = link;
     if (place.kind === 'version' && deleted !== undefined) return this.sink.add({ kind: 'marker', place, deleted });
     if (this.sent.has(ino)) return this.sink.add({ kind: 'link', id: ino, place });
-    return this.firstLink(await this.after.row(ino), place, replaced);
+    return this.firstLink({ row: await this.after.row(ino), place, replaced });
   }
 
-  protected async firstLink(row: InodeRow, place: NamePlace | VersionPlace, _replaced?: InodeRow): Promise<void> {
+  protected async firstLink({ row, place }: FirstLink): Promise<void> {
     await this.node(row, place);
     if (isDirectory(row.mode)) await this.below(row.ino);
   }
@@ -199,12 +206,12 @@ export class TreeDiff extends TreeListing {
     return ino === 0 ? undefined : (await findObject(state, place.bucket, place.key))?.row;
   }
 
-  protected override async firstLink(row: InodeRow, place: NamePlace | VersionPlace, replaced?: InodeRow): Promise<void> {
+  protected override async firstLink({ row, place, replaced }: FirstLink): Promise<void> {
     const id = row.ino;
     const old = await this.before.member(id);
     if (old === undefined) {
       const isCompared = [row, replaced].every((file) => file !== undefined && isRegular(file.mode) && file.size >= COMPARED_BYTES_MIN);
-      if (replaced === undefined || !isCompared || !(await this.#locateFile(replaced))) return super.firstLink(row, place);
+      if (replaced === undefined || !isCompared || !(await this.#locateFile(replaced))) return super.firstLink({ row, place });
       return this.node(row, place, { state: this.before.state, row: replaced });
     }
     // A directory that has moved was located when it was unlinked.

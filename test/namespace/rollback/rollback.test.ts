@@ -164,8 +164,8 @@ void t.test('a file that also has a name in a replica stays, and the rest is rol
   const pool = await openPool(test);
   const { namespace } = pool;
   const [own, adopted] = [await mkdir(pool, ROOT, 'own'), await mkdir(pool, ROOT, 'adopted')];
-  const shared = await write(pool, own, 'a');
-  await namespace.link(shared, adopted, 'a', root);
+  const shared = await write(pool, adopted, 'a');
+  await namespace.link(shared, own, 'a', root);
   await write(pool, own, 'b');
   await namespace.snapshots.create('s');
   await namespace.setattr(shared, { mode: 0o600 }, root);
