@@ -3,14 +3,14 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { MiB } from '../../src/base/limits.js';
-import { lacking } from '../support/place.js';
-import { run } from '../support/run.js';
-import { lacksS3Program } from '../support/s3-programs.js';
-import { lacksSshd } from '../replication/ssh/sshd.js';
-import { longOnly } from '../support/tier.js';
+import { MiB } from '../../../src/base/limits.js';
+import { lacking } from '../../support/place.js';
+import { run } from '../../support/run.js';
+import { lacksS3Program } from '../../support/s3-programs.js';
+import { lacksSshd } from '../../replication/ssh/sshd.js';
+import { longOnly } from '../../support/tier.js';
 import type { BackupSample } from './backup.js';
-import { leftovers, noRoot, place } from './subjects/leftovers.js';
+import { leftovers, noRoot, place } from '../subjects/leftovers.js';
 
 const skip = longOnly || noRoot || lacksSshd || lacksS3Program('minio') || (await lacking('restic', 'rsync', '/usr/bin/time'));
 

@@ -9,15 +9,15 @@ import { closeSync, mkdirSync, openSync, writeFileSync, writeSync } from 'node:f
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { MiB } from '../../src/base/limits.js';
-import { packageRoot } from '../../src/base/package-root.js';
-import { formatBytes } from '../../src/base/values/size.js';
-import { mainProgram, sleep, TestPool, type Teardown } from '../support/pool.js';
-import { run } from '../support/run.js';
-import { lacksS3Program } from '../support/s3-programs.js';
-import { lacksSshd, TestSshd } from '../replication/ssh/sshd.js';
-import { markdownTable } from './reports/report.js';
-import { BUCKET, Peer } from './s3/servers.js';
+import { MiB } from '../../../src/base/limits.js';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { formatBytes } from '../../../src/base/values/size.js';
+import { mainProgram, sleep, TestPool, type Teardown } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+import { lacksS3Program } from '../../support/s3-programs.js';
+import { lacksSshd, TestSshd } from '../../replication/ssh/sshd.js';
+import { markdownTable } from '../reports/report.js';
+import { BUCKET, Peer } from '../s3/servers.js';
 
 const { values: options } = parseArgs({
   options: {
