@@ -273,7 +273,7 @@ class StoreIncoming implements Incoming<Point> {
   async #merge(edits: Edits, top: NodeId): Promise<void> {
     let { nodes, bytes } = this.#tree;
     this.#merges++;
-    const merge = new TreeMerge(this.store.trees, this.#treePacks, edits, (key, value, sign) => {
+    const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
       if (rows.kindOf(key) === ROW.attributes) [nodes, bytes] = [nodes + sign, bytes + sign * rows.sizeOf(value)];
     });
     const root = await merge.into(this.#tree.root).catch(this.store.rethrow);

@@ -125,7 +125,7 @@ export class TreeMerge {
 
   /** @param onRow is called with 1 for each row that is added, and with -1 for each that is replaced or removed */
   constructor(
-    private readonly trees: Trees,
+    private readonly store: { readonly trees: Trees; pause(): Promise<void> },
     private readonly writer: PackWriter,
     private readonly edits: Edits,
     private readonly onRow: (key: string, value: string, sign: 1 | -1) => void,
@@ -135,7 +135,7 @@ export class TreeMerge {
   }
 
   async into(root: NodeRef): Promise<NodeRef> {
-    const node = await this.trees.node(root);
+    const node = await this.store.trees.node(root);
     let items = await this.#merge(node, '', undefined);
     if (items === undefined) return root;
     for (let { height } = node; items.keys.length > 0; height++) {
@@ -187,7 +187,7 @@ export class TreeMerge {
     await inParallel(
       children.filter((child) => this.#touches(child.from, child.to)),
       MERGE_WIDTH,
-      async (child) => merged.set(child.at, await this.#merge(await this.trees.node(child.ref), child.from, child.to)),
+      async (child) => merged.set(child.at, await this.#merge(await this.store.trees.node(child.ref), child.from, child.to)),
     );
     const items: Items = { keys: [], values: [] };
     const neighbours: Items[] = [];
@@ -232,6 +232,7 @@ export class TreeMerge {
           .toString('latin1'),
       );
       await this.writer.room();
+      await this.store.pause();
     }
   }
 }
