@@ -8,7 +8,7 @@ import { MiB } from '../../base/limits.js';
 import type { Expired, Point } from './api.js';
 import * as limits from '../limits.js';
 import { expectedPoints, type LogRecord, type LogState, missingPoints, recordKey } from './log.js';
-import { Marks } from './marks.js';
+import { isComplete, Marks } from './marks.js';
 import type { StoredObject } from './packs/objects.js';
 import {
   eachRange,
@@ -144,6 +144,7 @@ export class Expiry {
     const activeRun = checkpoint?.run ?? last + 1;
     const superseded = [...objects].filter(([number]) => number < last && !points.has(number));
     await inParallel(superseded, limits.REQUESTS_MAX, async ([, object]) => void (await store.objects.delete(object)));
+    let missing: PackId | undefined;
     for await (const marks of Marks.passes(store, roots, { marksMax: this.marksMax })) {
       const sparse: { readonly pack: ListedPack; readonly current: PackObject }[] = [];
       const unseen = new Set(marks.packs.keys());
@@ -158,12 +159,14 @@ export class Expiry {
             sparse.push({ pack, current });
         });
       }
-      const [missing] = unseen;
-      if (missing !== undefined) this.#failure ??= store.objects.damage(packKey(missing, 0), 'is missing');
+      missing ??= [...unseen].at(0);
       await inParallel(sparse, limits.UPLOADS_MAX, ({ pack, current }) =>
         this.#rewrite(pack, current, marks.packs.get(pack.id) ?? []).catch(this.#postpone),
       );
     }
+    // Later points would inherit the damage of the newest. That of an older one must not fail every run until it expires.
+    if (missing !== undefined && !(await isComplete(store, [...points.values()].at(-1)?.tree.root ?? '')))
+      this.#failure ??= store.objects.damage(packKey(missing, 0), 'is missing');
   }
 
   /** Returns the generation that replaces the older ones. Under Object Lock they stay for weeks, and every sweep would read it again. */

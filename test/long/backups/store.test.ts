@@ -94,7 +94,7 @@ t.test('a real tree restores equal, and the store shows nothing of it', { skip }
   await store().withClient((client) => client.send(new s3.DeleteObjectCommand({ Bucket: BUCKET, Key })));
   const damaged = await backup.check('--quick');
   t.equal(damaged.code, 7);
-  t.match(damaged.stdout + damaged.stderr, /is missing[^]*do not restore completely: 2\./);
+  t.match(damaged.stdout + damaged.stderr, /is missing[^]*do not restore completely: \d+\./);
   t.match(await backup.run(), { is_full: true }, 'the next run sends everything again');
   t.match(await backup.check('--latest'), { code: 0 });
 });

@@ -100,6 +100,8 @@ t.test('an expiry reports a missing pack, and a point that has vanished', async 
   t.match(await (await backup.open()).expire([two]), { removedPoints: 1, vanishedPoints: 1 });
   other.bucket.set(dataTwo, undefined);
   await t.rejects((await other.open()).expire([two]), { code: 'EBADMSG', message: `${dataTwo} is missing` });
+  await save(await other.open(), 'whole', undefined, [top()]);
+  await t.resolves((await other.open()).expire([], { isThorough: true }), 'after a whole copy, only a check reports it');
 });
 
 t.test('a pack outlives a rewritten generation that is rotten', async (t) => {

@@ -118,7 +118,8 @@ for (const [name, rival] of Object.entries(RIVALS).slice(0, byTier(1, 2)))
       assert.deepEqual((await assertRestorable(backup, what)).filter((each) => each !== 'other').sort(), ['three', 'two'], what);
       assert.deepEqual((await (await backup.open()).check()).problems, [], what);
     }
-    outcomes.delete('done');
+    // A run takes EALREADY as a success.
+    for (const success of ['done', 'EALREADY']) outcomes.delete(success);
     t.ok(outcomes.delete('EBUSY'));
     t.same([...outcomes], []);
   });
