@@ -13,6 +13,7 @@ export type Call = AdminClient['call'];
 
 const POLICY = JSON.stringify({ Version: '2012-10-17', Statement: [{ Sid: 'a', Effect: 'Allow', Action: 's3:*', Resource: '*' }] });
 const RULES = JSON.stringify({ Rules: [{ ID: 'old', Status: 'Enabled', Filter: { Prefix: 'a' }, Expiration: { Days: 30 } }] });
+const S3_SETTINGS = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
 const inAnHour = (): number => Math.floor(Date.now() / 1000) + 3600;
 
 export async function runJob(call: Call, kind: string, options: InputOf<'job'>['options'] = {}): Promise<void> {
@@ -47,7 +48,7 @@ async function accounts(call: Call): Promise<void> {
 }
 
 async function objects(call: Call): Promise<void> {
-  const endpoint = (await call('s3', { settings: { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false } }))?.endpoint;
+  const endpoint = (await call('s3', { settings: S3_SETTINGS }))?.endpoint;
   const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
   const [bucket, key] = ['photos', 'a/b'];
   const defaultRetention = { mode: 'governance', count: 1, unit: 'days' } as const;
@@ -123,7 +124,7 @@ async function files(call: Call): Promise<void> {
 
 /** The pool's own S3 API is the store. */
 async function backups(call: Call): Promise<void> {
-  const [name, endpoint] = ['cloud', (await call('s3', {}))?.endpoint];
+  const [name, endpoint] = ['cloud', (await call('s3', { settings: S3_SETTINGS }))?.endpoint];
   const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
   const store = { address: `s3://store/prefix?endpoint=${endpoint ?? ''}`, credentials: { accessKeyId, secretAccessKey } };
   await call('bucket-create', { name: 'store', owner: 'owner' });
