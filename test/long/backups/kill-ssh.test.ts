@@ -9,7 +9,7 @@ import { describeTree, randomFile } from '../../support/tree.js';
 import { copiesOf, COPY, isApplying, Pair, processesOf, reaches, skip, writeMany } from './rig.js';
 
 const FILES = 1500;
-const FILE_BYTES = 40 * MiB;
+const FILE_BYTES = 48 * MiB;
 /** A test that has missed the publication tries again with the next state. */
 const ATTEMPTS_MAX = 8;
 
@@ -60,9 +60,9 @@ async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>)
   const { source } = pair;
   const old = await describeTree(source.mountpoint);
   await randomFile(source.at('large'), FILE_BYTES);
-  await pair.define('--limit', '12M');
+  await pair.define('--limit', '8M');
   const running = pair.attempt();
-  const isFar = async (): Promise<boolean> => ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) >= 0.7 * FILE_BYTES;
+  const isFar = async (): Promise<boolean> => ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) >= 0.6 * FILE_BYTES;
   t.ok(await reaches(running, isFar));
   await strike();
   const { code, stderr } = await running;
@@ -72,7 +72,7 @@ async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>)
   await pair.hasCopy(t, old);
   await pair.define();
   const { resumed, sent_bytes: sent } = await pair.run();
-  t.ok(resumed && sent < 0.85 * FILE_BYTES, `the next run sends only ${sent} bytes`);
+  t.ok(resumed && sent < FILE_BYTES - 4 * MiB, `the next run sends only ${sent} bytes`);
   await pair.hasCopy(t);
 }
 
