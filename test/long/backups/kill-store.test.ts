@@ -1,10 +1,11 @@
 /** Kills the daemon and MinIO during a backup to a store. */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
+import { PACK_BYTES } from '../../../src/replication/limits.js';
 import { describeTree, randomFile } from '../../support/tree.js';
 import { COPY, Pair, reaches, skip, writeMany } from './rig.js';
 
-/** The first checkpoint follows a pack of 16 MiB, and two more packs may be on their way by then. */
+/** The first checkpoint follows one pack. The rest must take long enough for the kill. */
 const FILE_BYTES = 72 * MiB;
 
 void t.test('a backup to a store survives kill -9', { skip }, async (t) => {
@@ -38,7 +39,7 @@ void t.test('a backup to a store survives kill -9', { skip }, async (t) => {
       await pair.hasCopy(t, old);
       await pair.define();
       const { resumed, sent_bytes: sent } = await pair.run();
-      t.ok(resumed && sent < FILE_BYTES - 15 * MiB, `the next run sends only ${sent} bytes`);
+      t.ok(resumed && sent < FILE_BYTES - 0.9 * PACK_BYTES, `the next run sends only ${sent} bytes`);
       const stored = await pair.storedBytes();
       t.ok(stored < files * FILE_BYTES + 8 * MiB, `the store holds only ${stored} bytes`);
     });

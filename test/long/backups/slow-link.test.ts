@@ -12,7 +12,7 @@ import { run } from '../../support/run.js';
 import { describeTree, differences, randomFile } from '../../support/tree.js';
 import { KINDS, Pair, skip, writeMany } from './rig.js';
 
-/** Two whole packs share the link, so each takes nine times the time-out of a request. */
+/** Whole packs share the link, so each takes several times the time-out of a request. */
 const FILE_BYTES = 34 * MiB;
 const SHAPE = ['root', 'tbf', 'rate', '10mbit', 'burst', '32kb', 'latency', '300ms'];
 
