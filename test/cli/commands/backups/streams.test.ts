@@ -1,17 +1,21 @@
-/** Runs `ostraka send` and `ostraka receive` against a daemon in the test's process, with sound and faulty streams. */
+/** Runs `ostraka send` and `ostraka receive` on a mounted pool, with sound and faulty streams. */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import { ControlClient } from '../../../../src/admin/socket/control-client.js';
+import { must } from '../../../../src/base/assert.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { ApiRig } from '../../../admin/http/rig.js';
+import { foldersOf, ownUid, poolPaths } from '../../../../src/config/folders.js';
 import { lacking, shell } from '../../../support/place.js';
-import { mainProgram } from '../../../support/pool.js';
+import { mainProgram, TestPool } from '../../../support/pool.js';
 import type { RunResult } from '../../../support/run.js';
 import { digests, randomFile } from '../../../support/tree.js';
 
 t.test('send and receive', { skip: await lacking() }, async (t) => {
-  const rig = await ApiRig.create(t, { mounted: true });
-  const { pool, socket } = rig;
+  const pool = await TestPool.create(t, { disks: 3 });
+  await pool.mount();
+  const socket = must(await ControlClient.connect(poolPaths(foldersOf(pool.env, ownUid()), pool.name).socket), 'the daemon listens');
+  t.teardown(() => socket.close());
   const sh = (script: string): Promise<RunResult> =>
     shell(
       `set -o pipefail; cd "$ROOT"; send() { "$NODE" "$MAIN" send ${pool.name} "$@"; }; receive() { "$NODE" "$MAIN" receive ${pool.name} "$@"; }; ${script}`,
