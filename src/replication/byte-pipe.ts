@@ -1,11 +1,13 @@
 /** A bounded queue of bytes with one reader. It does not copy them, and a failure wakes both ends at once. */
-import type { Buffer } from 'node:buffer';
+import { Buffer } from 'node:buffer';
 import type { Readable, Writable } from 'node:stream';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
 
 /** A writer waits above this size. It lets both ends work on a frame of a stream at the same time. */
 const PIPE_BYTES = 2 * MiB;
+
+export const isPieces = (value: unknown): value is Buffer[] => Array.isArray(value) && value.every((each) => Buffer.isBuffer(each));
 
 export class BytePipe {
   #pieces: Buffer[] = [];

@@ -2,7 +2,7 @@
  * A transfer that a command watches. It belongs to the command's connection, and ends with it. `backup-more` fetches its progress and its
  * outcome, and `stream-exchange` carries the bytes between its pipes and the command's standard streams.
  */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import { about, flag, type Infer } from '../../base/data/schemas.js';
@@ -11,7 +11,7 @@ import { transferProgressSchema } from '../../pool/backups/backup-report.js';
 import type { BackupService } from '../../pool/backups/backup-service.js';
 import { Meter } from '../../pool/backups/meter.js';
 import * as results from '../../pool/backups/results.js';
-import { BytePipe } from '../../replication/byte-pipe.js';
+import { BytePipe, isPieces } from '../../replication/byte-pipe.js';
 import type { Host } from '../api/host.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 
@@ -34,7 +34,7 @@ export const transferPageSchema = v.object({
 });
 export type TransferPage = Infer<typeof transferPageSchema>;
 
-export const bytes = v.custom<Buffer>((value) => Buffer.isBuffer(value));
+export const bytes = v.custom<Buffer[]>(isPieces);
 
 export const exchangedSchema = v.object({
   progress: transferProgressSchema,
@@ -91,18 +91,18 @@ export class TransferTask {
   }
 
   /** @param waits the command has nothing more to bring, so the answer may wait for output */
-  async exchange(data: Buffer | undefined, ends: boolean, waits: boolean): Promise<Infer<typeof exchangedSchema>> {
+  async exchange(data: readonly Buffer[] | undefined, ends: boolean, waits: boolean): Promise<Infer<typeof exchangedSchema>> {
     const { input, output } = this;
     // The pipe may be full again by now only if the command has ignored `has_room`.
     if (data !== undefined && input.isFull) refuse('EPROTO', 'the transfer has no room for this data');
-    input.push(data === undefined ? [] : [data]);
+    input.push(data ?? []);
     if (ends) input.end();
     await this.#until(() => output.bytes > 0 || (!waits && !input.isFull));
     const pieces = output.take(CONTROL_LINE_BYTES_MAX);
     const progress = this.#meter.report();
     return {
       progress,
-      data: pieces.length > 1 ? Buffer.concat(pieces) : pieces[0],
+      data: pieces.length > 0 ? pieces : undefined,
       has_room: !input.isFull,
       ended: this.#end !== undefined && output.bytes === 0,
     };

@@ -1,16 +1,18 @@
 /**
- * Sends the bytes of a stream over the control socket without encoding them. If a request or an answer has bytes in its field `data`, its
- * line has their number in `payload` instead, and they follow the line.
+ * Sends the bytes of a stream over the control socket without encoding them. If a request or an answer has buffers in its field `data`, its
+ * line has their total size in `payload` instead, and the bytes follow the line.
  */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import type { MessageStream } from '../../base/async/message-stream.js';
 import { refuse } from '../../base/errors.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { isPieces } from '../../replication/byte-pipe.js';
 
 /** Returns the message for the line, and the bytes that follow it. */
 export function splitPayload(message: unknown): [line: unknown, ...payload: Buffer[]] {
   const { data } = fieldsOf(message);
-  return Buffer.isBuffer(data) ? [{ ...fieldsOf(message), data: undefined, payload: data.length }, data] : [message];
+  if (!isPieces(data) || data.length === 0) return [message];
+  return [{ ...fieldsOf(message), data: undefined, payload: data.reduce((sum, { length }) => sum + length, 0) }, ...data];
 }
 
 /** Reads the bytes that follow a line, and returns the whole message. @throws OperatingError */
@@ -18,5 +20,5 @@ export async function joinPayload(line: unknown, messages: MessageStream): Promi
   if (fieldsOf(line).payload === undefined) return line;
   const { payload, ...rest } = fieldsOf(line);
   if (typeof payload !== 'number' || !Number.isInteger(payload) || payload < 0) refuse('EPROTO', 'the size of a payload is not valid');
-  return { ...rest, data: await messages.readBytes(payload) };
+  return { ...rest, data: await messages.readPieces(payload) };
 }

@@ -75,10 +75,16 @@ export class MessageStream {
   }
 
   async readBytes(bytes: number): Promise<Buffer> {
+    const pieces = await this.readPieces(bytes);
+    return (pieces.length === 1 ? pieces[0] : undefined) ?? Buffer.concat(pieces);
+  }
+
+  /** Returns the bytes as they have arrived, which saves a copy. */
+  async readPieces(bytes: number): Promise<Buffer[]> {
     this.#checkLength(bytes);
     const pieces: Buffer[] = [];
     for (let left = bytes; left > 0; left -= pieces.at(-1)?.length ?? 0) pieces.push(await this.peek().then(() => this.#take(left)));
-    return (pieces.length === 1 ? pieces[0] : undefined) ?? Buffer.concat(pieces);
+    return pieces;
   }
 
   /** Returns at least one byte, without consuming it. */

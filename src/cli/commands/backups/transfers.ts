@@ -1,5 +1,5 @@
 /** Follows a transfer in the daemon: it shows its progress, and connects it to the command's standard streams. */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import type { Readable, Writable } from 'node:stream';
 import type { Outcome } from '../../../admin/backups/transfer-task.js';
 import { CONTROL_LINE_BYTES_MAX } from '../../../admin/limits.js';
@@ -68,7 +68,7 @@ export async function exchange(
   try {
     for (let hasRoom = true, written: Promise<unknown> = Promise.resolve(); ;) {
       const pieces: Buffer[] = hasRoom ? input.take(CONTROL_LINE_BYTES_MAX) : [];
-      const data = pieces.length > 1 ? Buffer.concat(pieces) : pieces[0];
+      const data = pieces.length > 0 ? pieces : undefined;
       const answer = await client.request({ verb: 'stream-exchange', data, ends: input.isDone, waits: input.isDone });
       // The next piece is fetched while this one is written.
       const failure = await written;
@@ -79,7 +79,7 @@ export async function exchange(
         );
       if (answer.ended && answer.data === undefined) break;
       if (answer.data !== undefined && to !== undefined)
-        written = writeAll(to, [answer.data]).catch((thrown: unknown) => asOperatingError(thrown));
+        written = writeAll(to, answer.data).catch((thrown: unknown) => asOperatingError(thrown));
       show?.(answer.progress);
       hasRoom = answer.has_room;
       if (hasRoom && answer.data === undefined && input.bytes === 0 && !input.isDone) await untilChange(input);
