@@ -215,8 +215,8 @@ export const SNAPSHOTS_FOR_OWN_USE = 256;
 /** Received changes that could not be applied, as on a full pool, are tried again after this time. */
 export const APPLY_RETRY_MS = 5000;
 
-/** A sender reads ahead until it holds this much data, which is a full blob, or this many batches. */
-export const SEND_AHEAD_BYTES_MAX = 8 * MiB;
+/** A sender reads ahead until it holds this much data, or this many batches. */
+export const SEND_AHEAD_BYTES_MAX = 4 * MiB;
 export const SEND_AHEAD_BATCHES_MAX = 8;
 
 /** The concurrent reads of all senders. */
