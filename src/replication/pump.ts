@@ -2,7 +2,7 @@
 import type { Clock } from '../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../base/errors.js';
 import type { Incoming, Outgoing } from '../namespace/api/replicas.js';
-import { type Change, isContent, type Position } from '../namespace/api/tree-changes.js';
+import { type Change, isContent } from '../namespace/api/tree-changes.js';
 
 /** Measuring reads all metadata a second time, so a transfer that ends within this time goes without an estimate. */
 const MEASURE_AFTER_MS = 1000;
@@ -44,7 +44,7 @@ function amountOf(changes: readonly Change[]): Amount {
 /** Gives each batch to `take`, and measures the whole transfer meanwhile. */
 export async function readChanges(
   outgoing: Outgoing,
-  from: Position,
+  { position: from, copiesData }: Pick<Incoming<unknown>, 'position' | 'copiesData'>,
   { clock, gauge, signal }: Watch,
   take: (changes: readonly Change[]) => Promise<void> | void,
 ): Promise<void> {
@@ -56,7 +56,7 @@ export async function readChanges(
       .then(({ count, bytes }) => gauge.expect({ count: count - from.count, bytes }), ignoreFailure);
   });
   try {
-    for await (const changes of outgoing.changes(from)) {
+    for await (const changes of outgoing.changes(from, copiesData)) {
       signal.throwIfAborted();
       await take(changes);
       gauge.advance(amountOf(changes));
@@ -73,7 +73,7 @@ export async function pump<Result>(outgoing: Outgoing, incoming: Incoming<Result
   const { gauge, signal } = watch;
   try {
     gauge.begin(step);
-    await readChanges(outgoing, incoming.position, watch, (changes) => incoming.add(changes));
+    await readChanges(outgoing, incoming, watch, (changes) => incoming.add(changes));
     signal.throwIfAborted();
     gauge.begin('publishing');
     return await incoming.finish((fraction) => gauge.reach(fraction));

@@ -12,8 +12,11 @@ import type { Change, Position } from './tree-changes.js';
 /** The sending end of a transfer. */
 export interface Outgoing {
   readonly transfer: Transfer;
-  /** Yields batches of at most about 2 MiB. It reads ahead by a bounded amount, and the caller may keep what it gets. */
-  changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined>;
+  /**
+   * Yields batches of at most about 2 MiB, and reads ahead by a bounded amount.
+   * @param mayReuse the caller has copied the data of a batch when it asks for the next. Otherwise it may keep what it gets.
+   */
+  changes(from?: Position, mayReuse?: boolean): AsyncGenerator<readonly Change[], void, undefined>;
   /** Returns where the changes end, and the bytes of their data, for an estimate. It reads all their metadata. */
   measure(signal: AbortSignal, from?: Position): Promise<{ readonly count: number; readonly bytes: number }>;
 }
@@ -22,6 +25,8 @@ export interface Outgoing {
 export interface Incoming<Result> {
   /** Where the changes must begin. It is START unless an interrupted transfer continues. */
   readonly position: Position;
+  /** `add` keeps no reference to the data of the changes once it has resolved. */
+  readonly copiesData?: boolean | undefined;
   add(changes: readonly Change[]): Promise<void>;
   /** Publishes the new state durably. The caller must have verified that it has added all changes. */
   finish(onProgress?: (fraction: number) => void): Promise<Result>;

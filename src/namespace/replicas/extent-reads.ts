@@ -36,7 +36,10 @@ interface BlobRange {
 export class ExtentReads {
   readonly #blobs = new Map<BlobId, { readonly location: Location | undefined; readonly ranges: BlobRange[] }>();
 
-  constructor(private readonly parts: ReadParts) {}
+  constructor(
+    private readonly parts: ReadParts,
+    private readonly allocate = (bytes: number): Buffer => Buffer.allocUnsafeSlow(bytes),
+  ) {}
 
   /** Pins the extent's blob until `run` has ended (I5). The caller holds the lock of the `MetadataStore`, under which it found the extent. */
   async add(extent: Extent): Promise<ExtentRead> {
@@ -80,7 +83,7 @@ export class ExtentReads {
   async #read(blob: BlobId, pinned: Location | undefined, start: number, end: number): Promise<Buffer> {
     const location = (await this.parts.metadataStore.locations.find(blob)) ?? pinned;
     if (location === undefined) throw new OperatingError('EIO', `the index has no location of blob ${blob}`);
-    const data = Buffer.allocUnsafeSlow(end - start);
+    const data = this.allocate(end - start);
     await this.parts.storage.read(location, start, data);
     return data;
   }

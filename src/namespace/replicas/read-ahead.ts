@@ -1,4 +1,5 @@
 /** Turns the changes that a listing pushes into batches that a caller pulls, and reads the data of some batches in advance. */
+import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
@@ -28,6 +29,8 @@ type Item = Change | { readonly kind: 'read'; readonly read: ExtentRead; readonl
 interface Batch {
   readonly items: Item[];
   readonly reads: ExtentReads;
+  /** The buffers that later batches may reuse. */
+  readonly buffers: Buffer[];
   bytes: number;
   done?: Promise<void>;
 }
@@ -40,6 +43,8 @@ function weightOf(change: StructureChange): number {
 
 export class ReadAhead implements ChangeSink {
   readonly #ready: Batch[] = [];
+  /** V8 would let about 60 MiB of these pile up. There are never more than were in use at once. */
+  readonly #spare: Buffer[] = [];
   #readyBytes = 0;
   #open: Batch;
   #isListed = false;
@@ -51,6 +56,7 @@ export class ReadAhead implements ChangeSink {
   constructor(
     private readonly parts: ReadParts,
     private readonly resumption: Resumption,
+    private readonly mayReuse: boolean,
     private readonly unreadable: (place: Link, cause: OperatingError) => Promise<OperatingError>,
   ) {
     this.#open = this.#newBatch();
@@ -64,7 +70,10 @@ export class ReadAhead implements ChangeSink {
     });
     listing.catch(ignoreFailure);
     try {
-      for (let batch = await this.#next(); batch !== undefined; batch = await this.#next()) yield* this.#changesOf(batch);
+      for (let batch = await this.#next(); batch !== undefined; batch = await this.#next()) {
+        yield* this.#changesOf(batch);
+        this.#spare.push(...batch.buffers);
+      }
       await listing;
     } finally {
       this.#isCancelled = true;
@@ -113,7 +122,14 @@ export class ReadAhead implements ChangeSink {
   }
 
   #newBatch(): Batch {
-    return { items: [], reads: new ExtentReads(this.parts), bytes: 0 };
+    const buffers: Buffer[] = [];
+    const allocate = (bytes: number): Buffer => {
+      if (!this.mayReuse || bytes < READ_BYTES / 4 || bytes > READ_BYTES) return Buffer.allocUnsafeSlow(bytes);
+      const buffer = this.#spare.pop() ?? Buffer.allocUnsafeSlow(READ_BYTES);
+      buffers.push(buffer);
+      return buffer.subarray(0, bytes);
+    };
+    return { items: [], reads: new ExtentReads(this.parts, allocate), buffers, bytes: 0 };
   }
 
   #seal(): void {

@@ -55,9 +55,9 @@ export class Sender implements Outgoing {
     return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only);
   }
 
-  async *changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
+  async *changes(from?: Position, mayReuse = false): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
-    const ahead = new ReadAhead(this.parts, resumption, (place, cause) => this.#unreadable(place, cause));
+    const ahead = new ReadAhead(this.parts, resumption, mayReuse, (place, cause) => this.#unreadable(place, cause));
     for await (const changes of ahead.batches(() => this.#list(ahead))) {
       this.#check();
       yield changes;

@@ -213,7 +213,7 @@ export class ServedSession {
     let [readBytes, lostBytes] = [0, 0];
     this.work.gauge.begin('checking');
     try {
-      await readChanges(outgoing, START, this.work, (changes) => {
+      await readChanges(outgoing, { position: START, copiesData: true }, this.work, (changes) => {
         for (const change of changes)
           if (change.kind === 'data') readBytes += change.bytes;
           else if (change.kind === 'lost') lostBytes += change.bytes;

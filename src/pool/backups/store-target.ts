@@ -46,6 +46,7 @@ export class StoreTarget implements Target {
     const incoming = await this.store.incoming(transfer, { accounts });
     return {
       position: incoming.position,
+      copiesData: incoming.copiesData,
       add: (changes) => incoming.add(changes),
       finish: (onProgress) => incoming.finish(onProgress).then(() => ({ expired: 0, notes: [] })),
       close: () => incoming.close(),

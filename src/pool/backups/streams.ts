@@ -23,7 +23,7 @@ export async function writeStream(
   const writer = new StreamWriter();
   work.gauge.begin('sending');
   await write(writer.header({ transfer: outgoing.transfer, from }));
-  await readChanges(outgoing, from, work, (changes) => write(writer.changes(changes)));
+  await readChanges(outgoing, { position: from }, work, (changes) => write(writer.changes(changes)));
   await write(writer.end(accounts));
 }
 

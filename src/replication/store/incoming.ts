@@ -87,6 +87,7 @@ export async function beginIncoming(store: StoreParts, transfer: Transfer, optio
 
 class StoreIncoming implements Incoming<Point> {
   readonly position: Position;
+  readonly copiesData = true;
   readonly #data: PackWriter;
   readonly #treePacks: PackWriter;
   readonly #merging = new Pending();

@@ -21,6 +21,7 @@ import {
   type Test,
   writeFile,
 } from '../fixture.js';
+import { MemoryStorage } from '../memory-storage.js';
 import { owner } from '../objects/fixture.js';
 import {
   assertSameTree,
@@ -67,6 +68,25 @@ const refusalOf = (call: Promise<unknown>): Promise<string> =>
     () => 'none',
     ({ code, message }: OperatingError) => `${code}: ${message}`,
   );
+
+t.test('a sender reuses its buffers only for a caller that copies the data', async (t) => {
+  const source = await openPool(t, { storage: new MemoryStorage(8 << 20) });
+  const content = pattern((20 << 20) + 5, 1);
+  await writeFile(source.namespace, ROOT, 'large', content);
+  await source.namespace.snapshots.create('one');
+  const sender = await outgoing(source, 'one');
+  const dataOf = (changes: readonly Change[]): Buffer[] => changes.flatMap((change) => (change.kind === 'data' ? [change.data] : []));
+  t.ok(Buffer.concat(dataOf(await changesOf(sender))).equals(content), 'what a caller keeps stays intact');
+  const [copies, buffers] = [[] as Buffer[], new Set<ArrayBufferLike>()];
+  for await (const changes of sender.changes(undefined, true)) {
+    // The sender reads ahead meanwhile.
+    await systemClock.yield();
+    for (const data of dataOf(changes)) buffers.add(data.buffer);
+    copies.push(Buffer.concat(dataOf(changes)));
+  }
+  t.ok(Buffer.concat(copies).equals(content), 'a batch stays intact until the next is asked for');
+  t.ok(buffers.size <= 6, `${buffers.size} buffers carry ten reads`);
+});
 
 t.test('an incremental transfer costs what changed', async (t) => {
   const { source, target, namespace, dir, big, next, isEqual } = await replicated(t);
