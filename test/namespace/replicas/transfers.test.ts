@@ -70,7 +70,7 @@ const refusalOf = (call: Promise<unknown>): Promise<string> =>
   );
 
 t.test('a sender reuses its buffers only for a caller that copies the data', async (t) => {
-  const source = await openPool(t, { storage: new MemoryStorage(8 << 20) });
+  const source = await openPool(t, { storage: new MemoryStorage(8 << 20), settings: { writeBackBytesMax: 32 << 20 } });
   const content = pattern((20 << 20) + 5, 1);
   await writeFile(source.namespace, ROOT, 'large', content);
   await source.namespace.snapshots.create('one');
