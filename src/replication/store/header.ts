@@ -63,7 +63,8 @@ export async function writeHeader(objects: Objects, header: StoreHeader): Promis
   const taken = objects.failure('EEXIST', 'the address already holds another backup', 'Give its key, or choose another prefix.');
   if (((await readHeader(objects)) ?? header).id !== header.id) throw taken;
   await completeHeader(objects, header).catch((thrown: unknown) => {
-    throw isErrno(thrown, 'EEXIST') ? taken : thrown;
+    if (isErrno(thrown, 'EEXIST')) throw taken;
+    throw thrown;
   });
 }
 

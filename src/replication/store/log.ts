@@ -164,7 +164,8 @@ export class Log {
     // Some stores ignore the condition of a write.
     await this.assertLast(last);
     await this.objects.create(key, [await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)))]).catch((thrown: unknown) => {
-      throw isErrno(thrown, 'EEXIST') ? this.#busy() : thrown;
+      if (isErrno(thrown, 'EEXIST')) throw this.#busy();
+      throw thrown;
     });
     const listed = await this.#list();
     if (lastOf(listed) > number) {

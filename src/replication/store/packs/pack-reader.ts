@@ -61,7 +61,8 @@ export class PackReader {
       if (offsets === undefined) throw new DecodeError('invalid table');
       return { ...index, object, key, contentBytes, positions, indexBytes, offsets };
     } catch (thrown) {
-      throw thrown instanceof DecodeError ? this.objects.damage(object.key, 'was altered') : thrown;
+      if (thrown instanceof DecodeError) throw this.objects.damage(object.key, 'was altered');
+      throw thrown;
     }
   }
 
