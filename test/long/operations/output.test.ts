@@ -20,7 +20,9 @@ function faultsOf(value: unknown): string[] {
   if (typeof value !== 'object' || value === null) return [];
   return Object.entries(value).flatMap(([name, each]) => [
     ...(snakeCase(name) === name || (RELEASED_JOB_FIELDS.has(name) && snakeCase(name) in value) ? [] : [name]),
-    ...(typeof each === 'string' && /^\d+$/.test(each) && !/id$|^(snapshot|index-backup)-keep$/.test(name) ? [`${name}: "${each}"`] : []),
+    ...(typeof each === 'string' && /^\d+$/.test(each) && !/id$|^serial$|^(snapshot|index-backup)-keep$/.test(name)
+      ? [`${name}: "${each}"`]
+      : []),
     ...faultsOf(each),
   ]);
 }
