@@ -213,11 +213,12 @@ export class BackupService implements CopiesReporter {
       const { target, limit, lastState } = await this.definitions.get(name);
       return this.withTarget(target, limit, work, async (opened) => {
         const points = await opened.points();
-        const problems = points.length === 0 ? ['The target has no point in time.'] : [];
-        if (lastState !== undefined && !points.some(({ state }) => state === lastState))
-          problems.push('The target lacks the last copy that this backup has made.');
         work.gauge.begin('checking');
         const { isNewestDamaged, ...checked } = await opened.check(how);
+        // Another pool also lists its own snapshots of a directory, but checks only what it has received.
+        const problems = points.length === 0 || checked.points === 0 ? ['The target has no point in time.'] : [];
+        if (lastState !== undefined && !points.some(({ state }) => state === lastState))
+          problems.push('The target lacks the last copy that this backup has made.');
         if (isNewestDamaged) await this.definitions.update(name, { startsOver: true }).catch(ignoreFailure);
         return { ...checked, problems: [...problems, ...checked.problems] };
       });

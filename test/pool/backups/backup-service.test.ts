@@ -7,6 +7,7 @@ import { sentBases } from '../../../src/pool/backups/sent-bases.js';
 import { send } from '../../../src/pool/backups/streams.js';
 import { SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
 import { BytePipe } from '../../../src/replication/byte-pipe.js';
+import { ROOT, root } from '../../namespace/fixture.js';
 import { inoAt } from '../../namespace/replicas/support.js';
 import { DAY_MS, HOUR_MS, type Machine, MINUTE_MS, pair } from './machines.js';
 
@@ -184,4 +185,13 @@ t.test("the error quotes a login script's text", async (t) => {
   const { nas, vault } = await pair(t);
   vault.faults = { greeting: '\nWelcome!\x1b[0m\n' };
   await t.rejects(nas.copy(), { code: 'EPROTO', message: /it has printed "Welcome!"$/ });
+});
+
+t.test('a check does not pass a directory that has snapshots, but has received nothing', async (t) => {
+  const { nas, vault } = await pair(t);
+  const check = () => nas.perform(undefined, (work) => nas.check('b', { latest: false, quick: false }, work));
+  t.same((await check()).problems, ['The target has no point in time.']);
+  await vault.pool.namespace.mkdir(ROOT, 'copy', 0o755, root);
+  await vault.pool.namespace.snapshots.create('own');
+  t.same(await check(), { points: 0, read_bytes: 0, problems: ['The target has no point in time.'] });
 });
