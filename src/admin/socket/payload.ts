@@ -4,6 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import type { MessageStream } from '../../base/async/message-stream.js';
+import { lengthOf } from '../../base/data/bytes.js';
 import { refuse } from '../../base/errors.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';
 import { isPieces } from '../../replication/byte-pipe.js';
@@ -12,7 +13,7 @@ import { isPieces } from '../../replication/byte-pipe.js';
 export function splitPayload(message: unknown): [line: unknown, ...payload: Buffer[]] {
   const { data } = fieldsOf(message);
   if (!isPieces(data) || data.length === 0) return [message];
-  return [{ ...fieldsOf(message), data: undefined, payload: data.reduce((sum, { length }) => sum + length, 0) }, ...data];
+  return [{ ...fieldsOf(message), data: undefined, payload: lengthOf(data) }, ...data];
 }
 
 /** Reads the bytes that follow a line, and returns the whole message. @throws OperatingError */

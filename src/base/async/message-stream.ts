@@ -74,7 +74,7 @@ export class MessageStream {
     });
   }
 
-  async readBytes(bytes: number): Promise<Buffer> {
+  protected async readBytes(bytes: number): Promise<Buffer> {
     const pieces = await this.readPieces(bytes);
     return (pieces.length === 1 ? pieces[0] : undefined) ?? Buffer.concat(pieces);
   }

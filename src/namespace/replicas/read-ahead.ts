@@ -20,7 +20,7 @@ import type { ChangeSink } from './tree-diff.js';
 /** A batch ends at either size. */
 const BATCH_BYTES = 1 * MiB;
 const BATCH_ITEMS = 512;
-/** A longer extent is read in parts, which lowers the peak memory of a sender by about 20 MiB. */
+/** A longer extent is read in parts, so that a sender does not hold several whole blobs. */
 const READ_BYTES = 2 * MiB;
 
 type Link = NamePlace | VersionPlace;

@@ -1,6 +1,7 @@
 /** Writes a snapshot as a stream, and applies a stream to a replica. `send`, `receive` and the serving end of ssh all use these. */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
+import { lengthOf } from '../../base/data/bytes.js';
 import { integer, text, uuid } from '../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
@@ -101,7 +102,7 @@ export async function send(
   await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(ignoreFailure);
   let sentBytes = 0;
   const write = (pieces: readonly Buffer[]): Promise<void> => {
-    for (const { length } of pieces) sentBytes += length;
+    sentBytes += lengthOf(pieces);
     return output.write(pieces);
   };
   await writeStream({ outgoing, from, accounts: sending.accounts ? await site.exportAccounts() : undefined }, write, work);

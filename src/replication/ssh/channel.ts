@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { type Clock, limitWait } from '../../base/async/clock.js';
+import { lengthOf } from '../../base/data/bytes.js';
 import { text } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
@@ -38,7 +39,7 @@ export class Channel<In extends object, Out extends object> {
   ) {}
 
   #frame(kind: number, pieces: readonly Buffer[]): Buffer[] {
-    const [prefix, bytes] = [Buffer.alloc(PREFIX_BYTES, kind), pieces.reduce((sum, { length }) => sum + length, 0)];
+    const [prefix, bytes] = [Buffer.alloc(PREFIX_BYTES, kind), lengthOf(pieces)];
     prefix.writeUInt32LE(bytes, 1);
     this.sentBytes += PREFIX_BYTES + bytes;
     return [prefix, ...pieces];

@@ -1,5 +1,6 @@
 /** `ostraka send`, `ostraka receive` and `ostraka backup serve`: the commands whose standard streams carry a transfer. */
 import { fstatSync } from 'node:fs';
+import type { Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -114,7 +115,7 @@ Example:
   needInput(session, 'ssh runs this command for "ostraka backup run" on another machine.');
   // A forced command is confined even if it names no directory.
   const isConfined = into !== undefined || requested !== undefined;
-  const work = async (client: Parameters<Parameters<Session['open']>[0]>[0]): Promise<void> => {
+  const work = async (client: Client): Promise<void> => {
     // What a key reaches must not depend on the directory in which sshd starts the command.
     const confinedTo = into?.startsWith('/') === true ? await existingPath(session, client, into) : isConfined ? (into ?? '/') : undefined;
     await client.request({ verb: 'backup-serve', pool: session.pool, into: confinedTo, keep, accounts, client: peer?.split(' ')[0] });

@@ -1,6 +1,6 @@
 /** Applies a bucket's CORS rules to preflight requests and to the responses to all others. */
 import * as v from 'valibot';
-import type { Infer } from '../../../base/data/schemas.js';
+import { type Infer, texts } from '../../../base/data/schemas.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
@@ -9,7 +9,6 @@ import { PREFLIGHT_HEADERS_MAX } from '../protocol/limits.js';
 /** The name of the bucket's setting. It holds the rules as a JSON array. */
 export const CORS_SETTING = 'cors';
 
-const texts = v.array(v.string());
 /** Each origin and each header may contain one `*`. */
 const ruleSchema = v.object({
   id: v.optional(v.string()),
