@@ -15,6 +15,7 @@ import { findRegistry, partitionsOf, readRegistry } from '../cluster/registry/re
 import type { ClusterSettings } from '../config/cluster-settings.js';
 import { poolPaths, type Folders } from '../config/folders.js';
 import { checkPoolName, definedPools, definitionPath, findDefinition } from '../config/pool-definition.js';
+import { OPTIONAL_FEATURES } from '../disk/identity/features.js';
 import { tryStores } from '../pool/members/store-disks.js';
 import { abandonPartition, createPartition } from './partition/create-partition.js';
 import { takeLocalLock } from './partition/local-lock.js';
@@ -93,7 +94,7 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
   return warnings;
 }
 
-export interface NewNode extends Omit<NodeRecord, 'id'> {
+export interface NewNode extends Omit<NodeRecord, 'id' | 'features'> {
   readonly cluster: string;
   readonly etcd: EtcdSettings;
   readonly name: string;
@@ -116,7 +117,7 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
         hint: `Give --node ${earlier.name}, or leave first: ostraka cluster leave ${cluster}`,
       });
     const id = earlier?.id ?? newUuid(systemRandom);
-    await registerNode(kv, name, { id, ...address });
+    await registerNode(kv, name, { id, ...address, features: [...OPTIONAL_FEATURES] });
     const settings = { name: cluster, partition: 0, etcd, node: { name, id, listen } };
     for (const partition of partitionsOf(config)) await updateDefinition(folders, kv, settings, partition);
   });

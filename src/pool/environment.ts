@@ -47,6 +47,14 @@ export interface Owner {
   readonly pid: number;
 }
 
+/** Keeps a partition from gaining a feature that would lock a node of its cluster out. */
+export interface NodeFeatures {
+  /** Resolves with true if the partition may gain the feature without being asked to. */
+  readonly know: (feature: OptionalFeature) => Promise<boolean>;
+  /** @throws OperatingError EBUSY, naming the nodes that lack the feature */
+  readonly check: (feature: OptionalFeature) => Promise<void>;
+}
+
 export interface PoolEnvironment {
   readonly clock: Clock;
   readonly random: Random;
@@ -78,8 +86,8 @@ export interface PoolEnvironment {
   readonly loadOutages?: () => Promise<PlannedOutages>;
   /** This machine's share of the key for secrets. A cluster has it in etcd, as that of the witness. */
   readonly machineShare?: ShareFile | undefined;
-  /** In a cluster, resolves with false while a node runs a release that lacks the feature. */
-  readonly nodesKnow?: ((feature: OptionalFeature) => Promise<boolean>) | undefined;
+  /** Present in a cluster. */
+  readonly nodes?: NodeFeatures | undefined;
   /** Lets the simulation wrap or shrink layers. Each defaults to the real one. */
   readonly layers?: Partial<Layers>;
 }

@@ -15,7 +15,6 @@ import { makeBlobId, type DiskNumber } from '../base/data/ids.js';
 import type { Location } from '../base/data/location.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
-import { SHARED_BY_PARTITIONS } from '../disk/identity/features.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { Membership } from '../disk/identity/membership.js';
 import { clearMark } from '../disk/identity/unfinished.js';
@@ -53,7 +52,7 @@ import type { RecoveredState } from '../process/takeover.js';
 import { effectiveSettings, LiveSettings, type Settings, type StoredSettings } from '../config/settings.js';
 import { closeAll, Pool, type Closing } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
-import { PoolSecrets, refuseOlderNodes } from './secrets/pool-secrets.js';
+import { PoolSecrets } from './secrets/pool-secrets.js';
 
 /** The bytes that an empty journal reports as used. */
 const EMPTY_JOURNAL_BYTES = 64;
@@ -417,7 +416,7 @@ class PoolOpener {
     readOnly: boolean,
   ): Promise<{ namespace: PoolNamespace; damage: string | undefined }> {
     const { log } = this.#options;
-    const { clock, owner, random, nodesKnow } = this.#options.environment;
+    const { clock, owner, random, nodes } = this.#options.environment;
     const fresh = (await index.get(inodeKey(ROOT_INO))) === undefined;
     this.#closing.push(() => features.close());
     if (quorum.writable) await features.follow(index);
@@ -434,9 +433,11 @@ class PoolOpener {
       readOnly,
       onInvalidate: this.#options.onInvalidate,
       secrets: sealing,
-      nodesKnow,
-      beforeFeature: async (feature) =>
-        SHARED_BY_PARTITIONS.includes(feature) && (await nodesKnow?.(feature)) === false ? refuseOlderNodes() : features.require([feature]),
+      nodesKnow: nodes?.know,
+      beforeFeature: async (feature) => {
+        await nodes?.check(feature);
+        await features.require([feature]);
+      },
       ...(await this.#options.mountState?.(must(this.#recovered, 'the log is open'))),
     };
     try {

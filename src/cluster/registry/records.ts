@@ -25,7 +25,14 @@ export const configSchema = v.looseObject({
 });
 
 /** A machine that has joined. */
-export const nodeSchema = v.object({ id: uuid, zone: v.optional(v.string()), host: v.string(), port: integer(1, 65_535) });
+export const nodeSchema = v.object({
+  id: uuid,
+  zone: v.optional(v.string()),
+  host: v.string(),
+  port: integer(1, 65_535),
+  /** Those of the release with which it last joined or ran. */
+  features: v.optional(v.array(v.string())),
+});
 
 /** A running node. Its lease holds the key. */
 export const aliveSchema = v.object({

@@ -27,9 +27,6 @@ export const OPTIONAL_FEATURES = [
 ] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 
-/** The features of accounts. Every leader in a cluster uses the accounts, so all nodes must know these before one partition gains them. */
-export const SHARED_BY_PARTITIONS: readonly OptionalFeature[] = ['key-policies', 'single-sign-on'];
-
 /** A pool has this feature from its creation, or never. */
 export const ENCRYPTION_FEATURE = 'encryption';
 

@@ -18,6 +18,7 @@ import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { fencedStores } from '../../cluster/log/guarded-stores.js';
 import { witnessAddress, type GuardedWrite } from '../../cluster/etcd/witness-client.js';
 import { changeConfig } from '../../cluster/registry/changes.js';
+import { checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { COMMAND_AS_LEADER, NodeSession } from '../../cluster/registry/node-session.js';
 import { PARTITIONS_MAX } from '../../cluster/registry/records.js';
 import { readRegistry, type Registry } from '../../cluster/registry/registry.js';
@@ -46,21 +47,14 @@ export interface AddedPartition {
   readonly connect?: ConnectStore | undefined;
 }
 
-/** A node of release 0.2.0 would neither list nor find the new buckets. Only a running node tells its release. */
-function checkCluster({ config, nodes, alive, rollback }: Registry, partition: number): void {
+function checkCluster(registry: Registry, partition: number): void {
+  const { config, rollback } = registry;
   if (rollback !== undefined) throw rollbackError(rollback);
   if (config.partitions !== partition) refuse('EBUSY', 'another command has added a partition meanwhile');
   if (partition >= PARTITIONS_MAX) refuse('ENOSPC', `a cluster has at most ${PARTITIONS_MAX} partitions`);
   checkPoolName(partitionName(config.name, partition));
-  const older = [...alive].flatMap(([name, { replicas }]) => (replicas === undefined ? [name] : []));
-  if (older.length > 0) refuse('EBUSY', `these nodes run an older release: ${older.join(', ')}`, 'Upgrade and restart them first.');
-  const away = [...nodes.keys()].filter((name) => !alive.has(name));
-  if (away.length > 0)
-    refuse(
-      'EBUSY',
-      `these nodes are not running, and may have an older release: ${away.join(', ')}`,
-      `Start them, or remove them with "ostraka cluster leave ${config.name} --node NAME".`,
-    );
+  // A release without this feature would neither list nor find the new buckets.
+  checkNodesKnow(registry, 'incremental-checkpoints', 'an added partition');
 }
 
 /** The stores keep the numbers that they have in partition 0. */

@@ -8,13 +8,14 @@ import { fencedStores, responsiveStores } from '../../cluster/log/guarded-stores
 import { HighWaterMarks } from '../../cluster/log/high-water-marks.js';
 import { LOGS_BYTES_MAX } from '../../cluster/log/limits.js';
 import type { RestorableReplica } from '../../cluster/log/restore.js';
+import { checkNodesKnow, nodesWithout } from '../../cluster/registry/node-features.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
 import { dataPlaces } from '../../config/pool-definition.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
 import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
 import { objectOpener } from '../../disk/object/object-opener.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import { nativeEnvironment, type PoolEnvironment } from '../../pool/environment.js';
+import { nativeEnvironment, type NodeFeatures, type PoolEnvironment } from '../../pool/environment.js';
 import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
 import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
 import { readPartition, withWitness } from './read-partition.js';
@@ -39,11 +40,18 @@ const NO_JOURNAL: Journal = {
   close: () => undefined,
 };
 
-/** A node that is not running may return with an earlier release, and could then follow no log. */
-async function nodesReadIncrements(kv: PartitionOnNode['kv']): Promise<boolean> {
-  const registry = await findRegistry(kv);
-  const reads = (name: string): boolean => registry?.alive.get(name)?.features?.includes('incremental-checkpoints') === true;
-  return [...(registry?.nodes.keys() ?? []), ...(registry?.alive.keys() ?? [])].every(reads);
+/** A cluster has no registry while it is created or recovered. */
+function featuresOfNodes(kv: PartitionOnNode['kv']): NodeFeatures {
+  return {
+    know: async (feature) => {
+      const registry = await findRegistry(kv);
+      return registry === undefined || nodesWithout(registry, feature).length === 0;
+    },
+    check: async (feature) => {
+      const registry = await findRegistry(kv);
+      if (registry !== undefined) checkNodesKnow(registry, feature);
+    },
+  };
 }
 
 /**
@@ -68,11 +76,12 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   const { connect } = marks;
   const opener = objectOpener(withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)));
   const { logBytesMax = LOGS_BYTES_MAX / place.partitions } = options;
+  const nodes = featuresOfNodes(kv);
   let replica: RestorableReplica | undefined;
   const openQuorumLog: OpenQuorumLog = (quorum) =>
     openEtcdLog(quorum, {
       ...{ ...source, connect, marks, whenFull, logBytesMax, log, ciphers: ciphersOf(keys) },
-      nodesReadIncrements: () => nodesReadIncrements(kv),
+      nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
       timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),
       disks: must(quorum.disks, 'a pool passes its disks to the log'),
@@ -81,8 +90,7 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
     ...{ clock, random, keys, opener, replicas, owner, ...(chunkCodec && { chunkCodec }), ...(changeDefinition && { changeDefinition }) },
     stripeIo: new MixedStripeIo(new NativeStripeIo(definition.code)),
     makeWitness: undefined,
-    nodesKnow: async (feature) =>
-      [...((await findRegistry(kv))?.alive.values() ?? [])].every(({ features = [] }) => features.includes(feature)),
+    nodes,
     openWorkingReplica: async () => (replica = await openPartitionReplica(options, workingFailed)),
     openJournal: () => Promise.resolve(NO_JOURNAL),
     removeJournal: () => Promise.resolve(),

@@ -40,14 +40,9 @@ export interface PoolSecretsOptions {
     readonly clock: Clock;
     readonly random: Random;
     readonly machineShare?: ShareFile | undefined;
-    readonly nodesKnow?: ((feature: OptionalFeature) => Promise<boolean>) | undefined;
+    readonly nodes?: { know(feature: OptionalFeature): Promise<boolean>; check(feature: OptionalFeature): Promise<void> } | undefined;
   };
   readonly log: Log;
-}
-
-/** @throws OperatingError EBUSY */
-export function refuseOlderNodes(): never {
-  refuse('EBUSY', 'a node of the cluster runs an earlier release, which cannot use this', 'Upgrade all nodes first.');
 }
 
 export class PoolSecrets implements StoredSecrets {
@@ -112,7 +107,7 @@ export class PoolSecrets implements StoredSecrets {
   }
 
   async seal(secret: string): Promise<string> {
-    return ((await this.#sealerIfKnown()) ?? refuseOlderNodes())(secret);
+    return (await this.#sealer())(secret);
   }
 
   async sealer(): Promise<Sealer> {
@@ -136,15 +131,20 @@ export class PoolSecrets implements StoredSecrets {
 
   /** Resolves with undefined while a node of the cluster could not open the result. */
   async #sealerIfKnown(): Promise<Sealer | undefined> {
-    const { random } = this.#options.environment;
-    const key = this.#current ?? (await this.#choosing.enqueue(async () => (this.#current ??= await this.#chooseKey())));
-    return key && ((secret) => `${SEALED_MARK}${key.id}:${seal(key.reveal(), Buffer.from(secret), CONTEXT, random).toString('base64')}`);
+    const isKnown = this.#current !== undefined || (await this.#options.environment.nodes?.know(FEATURE)) !== false;
+    return isKnown ? this.#sealer() : undefined;
   }
 
-  async #chooseKey(): Promise<SharedKey | undefined> {
+  async #sealer(): Promise<Sealer> {
+    const { random } = this.#options.environment;
+    const key = this.#current ?? (await this.#choosing.enqueue(async () => (this.#current ??= await this.#chooseKey())));
+    return (secret) => `${SEALED_MARK}${key.id}:${seal(key.reveal(), Buffer.from(secret), CONTEXT, random).toString('base64')}`;
+  }
+
+  async #chooseKey(): Promise<SharedKey> {
     const { index, quorum, features, environment } = this.#options;
     if (!quorum.writable) refuse('EROFS', 'the pool is read-only');
-    if ((await environment.nodesKnow?.(FEATURE)) === false) return undefined;
+    await environment.nodes?.check(FEATURE);
     // The disks may have a key that an older index does not name.
     await this.shares.load();
     const [key = await SharedKey.create(environment.random)] = this.shares.keys.values();

@@ -108,7 +108,7 @@ t.test('a cluster of release 0.2.0 is upgraded one node at a time', { ...options
   t.same(failures, []);
   await until('the leaders stay', async () => (await daemons()) === (await sleep(8000).then(daemons)), LIMIT_MS);
   const add = ['cluster', 'partition', 'add', CLUSTER];
-  t.match(await nodes[0]?.ostraka(add, true), { stderr: /older release: node4/ });
+  t.match(await nodes[0]?.ostraka(add, true), { stderr: /earlier release.*: node4/ });
   await upgrade(last);
   await settled(nodes);
   t.same((await Promise.all(nodes.map(replicasOn))).sort(), [1, 1, 2, 2]);

@@ -8,6 +8,7 @@ import { guarded } from '../../../src/cluster/log/guarded-stores.js';
 import { changeConfig, createConfig, registerNode, removeNode } from '../../../src/cluster/registry/changes.js';
 import { encodeRecord } from '../../../src/cluster/registry/records.js';
 import { readRegistry } from '../../../src/cluster/registry/registry.js';
+import { OPTIONAL_FEATURES } from '../../../src/disk/identity/features.js';
 import { addPartition, type AddedPartition } from '../../../src/node/growth/add-partition.js';
 import { planClusterRecovery, recoverCluster } from '../../../src/node/partition/recover-cluster.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
@@ -36,10 +37,10 @@ t.test('it names the nodes that may have an older release, and takes no partitio
   const announce = (more: object): Promise<unknown> =>
     kv.transact([], [{ put: `${ALIVE_PREFIX}h1`, value: encodeRecord({ pid: 1, version: '', endpoint: null, upToDate: [], ...more }) }]);
   await registerNode(kv, 'h1', { id: newUuid(systemRandom), host: '127.0.0.1', port: 1 });
-  await t.rejects(add(), /not running.*: h1/);
+  await t.rejects(add(), /earlier release.*: h1 \(stopped\)/);
   await announce({});
-  await t.rejects(add(), /run an older release: h1/);
-  await announce({ replicas: [] });
+  await t.rejects(add(), /earlier release.*: h1$/);
+  await announce({ features: OPTIONAL_FEATURES });
   const before = await readRegistry(kv);
   t.same((await Promise.allSettled([add(), add()])).map(({ status }) => status).sort(), ['fulfilled', 'rejected']);
   await removeNode(kv, before, 'h1', systemRandom);

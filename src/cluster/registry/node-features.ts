@@ -1,0 +1,43 @@
+/** Tells which format features the nodes know. A node that lacks one can no longer follow or lead a partition that has gained it. */
+import { isDeepStrictEqual } from 'node:util';
+import { refuse } from '../../base/errors.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
+import type { KeyValueStore } from '../api/key-value.js';
+import { NODES_PREFIX } from '../api/keys.js';
+import { decodeRecord, encodeRecord, nodeSchema } from './records.js';
+import type { Registry } from './registry.js';
+
+/** Release 0.2.0 has these features, but does not announce them. */
+const UNANNOUNCED: readonly string[] = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'];
+
+/** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
+export function nodesWithout({ nodes, alive }: Registry, feature: OptionalFeature): string[] {
+  return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
+    .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
+    .map(([name]) => name);
+}
+
+/**
+ * @param what names the feature in the message
+ * @throws OperatingError EBUSY, naming the nodes that lack the feature
+ */
+export function checkNodesKnow(registry: Registry, feature: OptionalFeature, what = `the feature "${feature}"`): void {
+  const names = nodesWithout(registry, feature).map((name) => (registry.alive.has(name) ? name : `${name} (stopped)`));
+  if (names.length > 0)
+    refuse(
+      'EBUSY',
+      `these nodes have an earlier release, which cannot use ${what}: ${names.join(', ')}`,
+      `Upgrade and start them, or remove them with "ostraka cluster leave ${registry.config.name} --node NAME".`,
+    );
+}
+
+/** Copies what a node announces to its lasting record. It also does so for nodes that have gone back to release 0.2.0, which cannot. */
+export async function rememberFeatures(kv: KeyValueStore, { nodes, alive }: Registry, self: string): Promise<void> {
+  for (const [name, { features }] of alive) {
+    const [key, known] = [NODES_PREFIX + name, nodes.get(name)];
+    if (known === undefined || (name !== self && features !== undefined) || isDeepStrictEqual(known.features, features)) continue;
+    const stored = (await kv.transact([], [{ get: key }])).values[0]?.[0];
+    if (stored === undefined || !isDeepStrictEqual(decodeRecord(nodeSchema, stored), known)) continue;
+    await kv.transact([{ key, modRevision: stored.modRevision }], [{ put: key, value: encodeRecord({ ...known, features }) }]);
+  }
+}
