@@ -8,8 +8,8 @@ import { parseDuration } from '../base/values/duration.js';
 import { parseCount, plainText } from '../base/values/number.js';
 import { formatExactBytes, parseSize } from '../base/values/size.js';
 import * as storeLimits from '../disk/s3/limits.js';
-import type { NamespaceSettings } from '../namespace/api/settings.js';
 import { AUDIT_BYTES_DEFAULT, AUDIT_BYTES_MAX, AUDIT_BYTES_MIN, READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from './limits.js';
+import type { NamespaceSettings } from '../namespace/api/namespace.js';
 
 const COMMIT_INTERVAL_MS_MIN = 50;
 const COMMIT_INTERVAL_MS_MAX = 60_000;

@@ -177,6 +177,7 @@ export class Daemon {
     };
     const durable = (): Promise<void> => pool.index.durable();
     const ofPeer = { connection: AbortSignal.abort(), caller: undefined };
+    await front?.serveLoans(pool);
     await front?.attach({ store, durable, templates: templatesOf(pool), control: (sent) => local({ ...table.parse(sent), ...ofPeer }) });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
     await writePid(folders, definition.name);

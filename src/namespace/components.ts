@@ -42,6 +42,7 @@ import { LinkedLocks } from './transactions/linked-locks.js';
 import { lockGuard } from './transactions/lock-guard.js';
 import { WriteBack } from './write/write-back.js';
 import { Xattrs } from './tree/xattrs.js';
+import { PoolLoans } from './loans/pool-loans.js';
 
 /** The window buffers that stay allocated while little is written. */
 const WINDOWS_KEPT = 1;
@@ -80,6 +81,7 @@ export interface Components {
   readonly replicas: PoolReplicas;
   readonly paths: PoolPaths;
   readonly classes: PoolClasses;
+  readonly loans: PoolLoans;
   readonly rollbacks: PoolRollbacks;
 }
 
@@ -145,6 +147,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
+    loans: new PoolLoans({ ...rewriting, changes, log, checkWritable }),
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
     lockedFiles,
     linkedLocks,

@@ -236,3 +236,8 @@ export const SEND_READS_MAX = 8;
 
 /** The most empty directories that are removed with their bucket. They go in one transaction, which holds up all other changes. */
 export const EMPTY_DIRECTORIES_MAX = 1000;
+
+/** The blobs in one request to a lender. Each may add a location to its transaction, and the widest take about a kilobyte. */
+export const LOAN_STEP_BLOBS = 256;
+/** How often a partition returns unused loans. It only delays the freeing of space. */
+export const LOAN_ROUND_MS = 1000;

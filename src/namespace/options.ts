@@ -7,8 +7,7 @@ import type { Log } from '../base/log.js';
 import type { OptionalFeature } from '../disk/identity/features.js';
 import type { IndexStore } from '../index/api/index-store.js';
 import type { Storage } from '../storage/api/storage.js';
-import type { Ino } from './api/namespace.js';
-import type { NamespaceSettings } from './api/settings.js';
+import type { Ino, NamespaceSettings } from './api/namespace.js';
 import type { TakenOverState } from './files/takeover.js';
 
 export interface NamespaceOptions {

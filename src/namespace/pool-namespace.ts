@@ -43,7 +43,7 @@ import type { PoolObjects } from './objects/pool-objects.js';
 import { type Packer } from './packing/packer.js';
 import { placementOf, type Placement } from './read/placement.js';
 import type { ReadResult } from './read/reader.js';
-import { type QuotaKeeper, type QuotaLimits } from './tree/quota-keeper.js';
+import type { QuotaKeeper, QuotaLimits } from './tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from './recovery.js';
 import { type Space, statusOf } from './content/space.js';
 import type { Locker } from './locks/locker.js';
@@ -63,6 +63,7 @@ export class PoolNamespace implements Namespace {
   /** The durability services change rows through the store, and respect the readers' pins. */
   readonly metadataStore: MetadataStore;
   readonly pins: Pins;
+  readonly loans: Components['loans'];
   readonly kept: Components['kept'];
   readonly lostExtents: Components['lostExtents'];
   readonly oldState: Components['oldState'];
@@ -104,6 +105,7 @@ export class PoolNamespace implements Namespace {
       classes: this.classes,
       rollbacks: this.rollbacks,
       pins: this.pins,
+      loans: this.loans,
       kept: this.kept,
       lostExtents: this.lostExtents,
       oldState: this.oldState,
@@ -483,7 +485,7 @@ export class PoolNamespace implements Namespace {
     this.packer.stop();
     this.outbox.close();
     this.#components.snapshots.close();
-    await this.replicas.pause();
+    await Promise.all([this.loans.close(), this.replicas.pause()]);
     try {
       if (this.#options.index.writable) await this.syncAll();
     } finally {

@@ -45,6 +45,12 @@ export function makeBlobId(epoch: number, counter: number): BlobId {
   return epoch * 2 ** 32 + counter;
 }
 
+/** The ids that a partition gives to the blobs that it borrows begin here, above those of all epochs. */
+export const FIRST_BORROWED: BlobId = 2 ** 52;
+
+/** Whether another partition stores the blob. */
+export const isBorrowed = (blob: BlobId): boolean => blob >= FIRST_BORROWED;
+
 export function makeSegmentId(epoch: number, counter: number): SegmentId {
   assert(epoch > 0 && epoch <= EPOCH_MAX && counter >= 0 && counter < 2 ** 20, `segment id out of range: ${epoch}/${counter}`);
   return epoch * 2 ** 20 + counter;

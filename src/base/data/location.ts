@@ -40,6 +40,21 @@ export interface Location {
   readonly digests?: readonly number[];
   /** The blob has no digests, its parity disagrees with its data, and the wrong shards cannot be identified. */
   readonly inconsistent?: true;
+  /** Present if the blob is borrowed. The location then has no shards, and must not be passed to the storage layer. */
+  readonly loan?: Loan;
+}
+
+/** What a partition knows of a blob that another one stores. */
+export interface Loan {
+  readonly lender: number;
+  /** The id of the blob at the lender. */
+  readonly blob: BlobId;
+  /** The borrower's number of the blob's class. */
+  readonly storageClass: number;
+  /** The definition of that class that the blob satisfies, or an empty string. */
+  readonly layout: string;
+  /** The lender's encoded location at the time of the loan. Shards may have moved since. It is empty if the lender's row was unreadable. */
+  readonly hint: Uint8Array;
 }
 
 /** Returns the length of a blob's content, which is what extents refer to. */

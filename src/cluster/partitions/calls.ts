@@ -100,7 +100,10 @@ export class Caller<M extends Methods<M>> {
   readonly #idle = new Map<number, Map<Socket, () => void>>();
   readonly #streams = new WeakMap<Socket, CompatibleStream>();
 
-  constructor(private readonly peers: Peers) {}
+  constructor(
+    private readonly peers: Peers,
+    private readonly service = CALL_SERVICE,
+  ) {}
 
   /**
    * Calls a partition's leader, and waits for a bounded time while there is none.
@@ -119,7 +122,7 @@ export class Caller<M extends Methods<M>> {
       let answer: Answer = { again: true };
       let reason = 'the leader is stopping';
       try {
-        socket = this.#takeIdle(partition) ?? (await this.peers.attempt(partition, CALL_SERVICE));
+        socket = this.#takeIdle(partition) ?? (await this.peers.attempt(partition, this.service));
         const messages = this.#streams.get(socket) ?? messagesOf(socket);
         this.#streams.set(socket, messages);
         answer = await exchange(messages, name, argument);

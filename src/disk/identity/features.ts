@@ -24,6 +24,7 @@ export const OPTIONAL_FEATURES = [
   'sealed-secrets',
   'single-sign-on',
   'incremental-checkpoints',
+  'loans',
 ] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 

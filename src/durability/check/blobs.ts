@@ -6,7 +6,16 @@
 import type { BlobId } from '../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
-import { decodeEndangered, decodeReferences, encodeEndangered, encodeReferences } from '../../index/schema/blob-rows.js';
+import {
+  decodeEndangered,
+  decodeReferences,
+  encodeEndangered,
+  encodeReferences,
+  lentKey,
+  parseLoanKey,
+  unusedKey,
+  usedKey,
+} from '../../index/schema/blob-rows.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 import {
@@ -25,7 +34,7 @@ import { samePlace } from '../../storage/format/location-codec.js';
 import { CHECK_BLOBS_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { dropRow } from './repairs.js';
-import { attempt, blobs, extents, keysOf, locationIn, type Reading } from '../survey/rows.js';
+import { attempt, blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
 
 /** The check yields to other work after this many single-row lookups. */
 const BLOBS_BETWEEN_PAUSES = 128;
@@ -76,7 +85,7 @@ class Run {
 
 export async function checkBlobs(reading: Reading, findings: Findings, options: BlobsOptions): Promise<void> {
   const run = new Run();
-  const rows = blobs(reading);
+  const rows = usedBlobs(reading);
   for (let first = true, more = true; more; first = false) {
     run.restart();
     more = false;
@@ -86,7 +95,7 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
       const { value } = next;
       await checkLocation(reading, findings, options, value.blob, value.location);
       run.ids[run.size] = value.blob;
-      run.bytes[run.size] = value.location === undefined ? Infinity : contentBytesOf(value.location);
+      run.bytes[run.size] = value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
       if (++run.size < CHECK_BLOBS_MAX) continue;
       run.end = value.blob;
       more = true;
@@ -94,6 +103,7 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
     }
     await countExtents(reading, findings, run);
     await countStagedBlobs(reading, findings, run, first);
+    await countLoans(reading, findings, run);
     for (let index = 0; index < run.size; index++) {
       await checkReferences(reading, findings, options, run.ids[index] ?? 0, run.references[index] ?? 0);
       if (index % BLOBS_BETWEEN_PAUSES === 0) await reading.pause(0);
@@ -101,6 +111,22 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
   }
   await checkStrays(reading, findings);
   await checkFree(reading, findings);
+}
+
+/** The ids of borrowed blobs follow all others. */
+async function* usedBlobs(reading: Reading): AsyncGenerator<BlobRow> {
+  yield* blobs(reading);
+  yield* borrowedBlobs(reading, 'used');
+}
+
+async function countLoans(reading: Reading, findings: Findings, run: Run): Promise<void> {
+  for await (const [blob, borrower] of keysOf(reading, TABLES.lent, parseLoanKey)) {
+    if (blob === 0 || !run.covers(blob)) continue;
+    const at = run.indexOf(blob);
+    const message = `partition ${borrower} has borrowed blob ${blob}, which is not in the index`;
+    if (at >= 0) run.references[at] = (run.references[at] ?? 0) + 1;
+    else findings.add('blob-missing', { blob }, message, 'the loan is removed', dropRow(lentKey(blob, borrower)));
+  }
 }
 
 async function countExtents(reading: Reading, findings: Findings, run: Run): Promise<void> {
@@ -161,10 +187,10 @@ async function checkReferences(
     if (doubtful) return;
     const message = `nothing refers to blob ${blob}, but its space has not been freed`;
     findings.add('blob-unreferenced', { blob }, message, 'its space is freed', async (tx) => {
-      const location = await tx.get(blobKey(blob));
+      const location = await tx.get(usedKey(blob));
       if (location === undefined) return false;
-      for (const key of [blobKey(blob), referencesKey(blob), endangeredKey(blob)]) tx.delete(key);
-      tx.put(freeKey(blob, 0), location);
+      for (const key of [usedKey(blob), referencesKey(blob), endangeredKey(blob)]) tx.delete(key);
+      tx.put(unusedKey(blob), location);
       return true;
     });
     return;
@@ -172,7 +198,7 @@ async function checkReferences(
   if (stored === counted) return;
   const message = `blob ${blob} has a reference count of ${stored ?? '?'}, but it should be ${counted}`;
   findings.add('references', { blob }, message, 'the count is corrected', async (tx) => {
-    if ((await tx.get(blobKey(blob))) === undefined) return false;
+    if ((await tx.get(usedKey(blob))) === undefined) return false;
     if (counted > 1) tx.put(referencesKey(blob), encodeReferences(counted));
     else tx.delete(referencesKey(blob));
     return true;
@@ -247,7 +273,7 @@ export function recordMissing(blob: BlobId, shards: readonly number[]): ReturnTy
 /** Finds rows that describe a blob that does not exist. */
 async function checkStrays(reading: Reading, findings: Findings): Promise<void> {
   for await (const blob of keysOf(reading, TABLES.references, parseBlobKey)) {
-    if ((await reading.view.get(blobKey(blob))) !== undefined) continue;
+    if ((await reading.view.get(usedKey(blob))) !== undefined) continue;
     findings.add(
       'references',
       { blob },

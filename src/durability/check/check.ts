@@ -123,7 +123,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
 
 /** Whether rows that refer to blobs, or that assign contents to files, are damaged. Then no blob can be proved unused. */
 function refersDoubtfully({ damaged }: Census): boolean {
-  return [TABLES.extent, TABLES.stagedBlob, TABLES.inode].some((table) => damaged.has(table));
+  return [TABLES.extent, TABLES.stagedBlob, TABLES.lent, TABLES.inode].some((table) => damaged.has(table));
 }
 
 /** Returns a finding without its repair function. */

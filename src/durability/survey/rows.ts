@@ -10,7 +10,15 @@ import type { IndexView, Range, Row } from '../../index/api/index-store.js';
 import { keyAfter, KeyReader } from '../../index/kv/keys.js';
 import { decodeAccessKey, decodeUser, decodeDeletedUser, decodeGroup, decodePolicy, decodeRole } from '../../index/schema/account-rows.js';
 import { decodeProvider, decodeTrustPolicy } from '../../index/schema/sso-rows.js';
-import { decodeEndangered, decodeLocationRow, decodeReferences } from '../../index/schema/blob-rows.js';
+import {
+  decodeEndangered,
+  decodeLocationRow,
+  decodeReferences,
+  BORROWED,
+  decodeLoan,
+  parseLoanKey,
+  borrowedRange,
+} from '../../index/schema/blob-rows.js';
 import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow } from '../../index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
@@ -48,6 +56,7 @@ import {
 import { decodeVersion, decodeVersionLink } from '../../index/schema/version-rows.js';
 import { decodeCounters, decodeNumber, decodeWriteBack } from '../../index/schema/work-rows.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
+import { borrowedLocation } from '../../namespace/transactions/locations.js';
 
 /** The memory that a page should take. */
 const PAGE_BYTES = 256 * KiB;
@@ -160,6 +169,12 @@ export const blobs = (reading: Reading, range = all(TABLES.blob)): AsyncGenerato
     location: locationIn(value),
   }));
 
+export const borrowedBlobs = (reading: Reading, part: 'used' | 'returning'): AsyncGenerator<BlobRow> =>
+  decoded(reading, borrowedRange(part, PAGE_ROWS_MAX), ({ key, value }) => {
+    const [, blob] = parseLoanKey(key);
+    return { blob, location: attempt(() => borrowedLocation(blob, decodeLoan(value))) };
+  });
+
 export const rowsOf = <T>(reading: Reading, table: Table, decode: (row: Row) => T): AsyncGenerator<T> =>
   decoded(reading, all(table), decode);
 
@@ -196,6 +211,11 @@ export class Peeked<T> {
 
 type Decode = (row: Row) => unknown;
 
+function decodeBorrowed({ key, value }: Row): unknown {
+  const [part, local] = parseLoanKey(key);
+  return part === BORROWED.lost ? decodeNumber(value) : borrowedLocation(local, decodeLoan(value));
+}
+
 function decodeSaved(row: Row): unknown {
   const { key, value } = decodeSavedRow(row);
   return value && DECODERS.get(key[0] ?? 0)?.({ key, value });
@@ -204,6 +224,9 @@ function decodeSaved(row: Row): unknown {
 /** The decoder for each table. Tables that are not listed belong to a later version, or are decoded by their owner (the jobs). */
 export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.blob, ({ key, value }) => [parseBlobKey(key), decodeLocation(decodeLocationRow(value))]],
+  [TABLES.borrowed, decodeBorrowed],
+  [TABLES.borrowedId, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
+  [TABLES.lent, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
   [TABLES.accessKey, decodeAccessKey],
   [TABLES.bucket, decodeBucket],
   [TABLES.user, decodeUser],

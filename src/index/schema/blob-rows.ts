@@ -4,7 +4,11 @@
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
-import { TABLES } from './tables.js';
+import { TABLES, blobKey, freeKey } from './tables.js';
+import { isBorrowed, type BlobId } from '../../base/data/ids.js';
+import type { Loan } from '../../base/data/location.js';
+import type { Range } from '../api/index-store.js';
+import { KeyReader, keyOf } from '../kv/keys.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -69,4 +73,42 @@ export function decodeEndangered(value: Uint8Array): number[] {
  */
 export function pointedLocation(key: Uint8Array, value: Uint8Array): Buffer | undefined {
   return key[0] === TABLES.blob ? decodeLocationRow(value) : undefined;
+}
+
+/** The parts of the table of borrowed blobs. `used` and `returning` correspond to the blob and free tables, and `lost` holds markers. */
+export const BORROWED = { used: 0, returning: 1, lost: 2 } as const;
+type BorrowedPart = keyof typeof BORROWED;
+
+export const borrowedKey = (part: BorrowedPart, local: BlobId): Buffer => keyOf(TABLES.borrowed).number(BORROWED[part]).number(local).end();
+export const borrowedRange = (part: BorrowedPart, limit: number): Range => keyOf(TABLES.borrowed).number(BORROWED[part]).range(limit);
+export const borrowedIdKey = (lender: number, blob: BlobId): Buffer => keyOf(TABLES.borrowedId).number(lender).number(blob).end();
+export const borrowedIdRange = (lender: number, limit: number): Range => keyOf(TABLES.borrowedId).number(lender).range(limit);
+export const lentKey = (blob: BlobId, borrower: number): Buffer => keyOf(TABLES.lent).number(blob).number(borrower).end();
+export const lentRange = (blob: BlobId, limit: number): Range => keyOf(TABLES.lent).number(blob).range(limit);
+/** This row holds the highest serial number of a borrower's requests. No blob has the id 0. */
+export const loanFenceKey = (borrower: number): Buffer => lentKey(0, borrower);
+
+/** Returns the two numbers in a key of any of the three tables of loans. @throws DecodeError */
+export function parseLoanKey(key: Uint8Array): [number, number] {
+  const reader = new KeyReader(key);
+  const parsed: [number, number] = [reader.number(), reader.number()];
+  reader.end();
+  return parsed;
+}
+
+/** Returns the key of the row that a blob, own or borrowed, has while something refers to it. */
+export const usedKey = (blob: BlobId): Buffer => (isBorrowed(blob) ? borrowedKey('used', blob) : blobKey(blob));
+/** Returns the key to which that row moves when the last reference is dropped. */
+export const unusedKey = (blob: BlobId): Buffer => (isBorrowed(blob) ? borrowedKey('returning', blob) : freeKey(blob, 0));
+
+export function encodeLoan({ lender, blob, storageClass, layout, hint }: Loan): Buffer {
+  return writer.reset().u8(VERSION).varint(lender).varint(blob).u8(storageClass).text(layout).bytes(hint).copy();
+}
+
+/** @throws DecodeError */
+export function decodeLoan(value: Uint8Array): Loan {
+  const reader = new ByteReader(value);
+  checkVersion(reader, VERSION, 'borrowed blob');
+  const fields = { lender: reader.varint(), blob: reader.varint(), storageClass: reader.u8(), layout: reader.text() };
+  return { ...fields, hint: Uint8Array.from(reader.bytes(reader.remaining)) };
 }

@@ -131,6 +131,26 @@ export async function restoredEpoch(index: Pick<IndexStore, 'get'>): Promise<num
   return text !== undefined && /^\d{1,7}$/.test(text) ? Number(text) : 0;
 }
 
+/** This marker holds the epoch of a recovery until all other partitions have stated what they borrow. No older blob is freed meanwhile. */
+export const unverifiedLoansKey = (): Buffer => settingKey('.unverified-loans');
+
+/** Returns that epoch, or 0. A damaged marker protects all epochs. */
+export async function unverifiedLoansEpoch(index: Pick<IndexStore, 'get'>): Promise<number> {
+  const value = await index.get(unverifiedLoansKey());
+  if (value === undefined) return 0;
+  const text = settingText(value) ?? '';
+  return /^\d+$/.test(text) ? Number(text) : Number.MAX_SAFE_INTEGER;
+}
+
+/** This marker exists from a recovery until the operator has decided, and all lenders know what this partition still borrows. */
+export const unstatedLoansKey = (): Buffer => settingKey('.unstated-loans');
+
+/** Whether the operator has yet to decide about a recovery. */
+export async function isUndecided(index: Pick<IndexStore, 'get'>): Promise<boolean> {
+  const value = await index.get(keepUnknownKey());
+  return value !== undefined && settingText(value) !== '0';
+}
+
 /** Returns the key that records a disk as offline. Blobs stored since then may lack a shard because of it (I2). */
 export const diskOutKey = (disk: DiskNumber): Buffer => keyOf(TABLES.diskOut).number(disk).end();
 export const diskOutRange = (limit: number): Range => tableRange(TABLES.diskOut, limit);

@@ -13,6 +13,9 @@ const tag = (letter: string): number => letter.charCodeAt(0);
 export const TABLES = {
   provider: tag('5'),
   trustPolicy: tag('6'),
+  borrowed: tag('7'),
+  borrowedId: tag('8'),
+  lent: tag('9'),
   accessKey: tag('A'),
   bucket: tag('B'),
   savedRange: tag('C'),

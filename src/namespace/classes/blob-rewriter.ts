@@ -136,7 +136,7 @@ export class BlobRewriter {
       const location = await locationOf(metadataStore, blob);
       if (location === undefined) return undefined;
       const data = Buffer.allocUnsafeSlow(last.end - first.start);
-      await storage.read(location, first.start, data);
+      await metadataStore.locations.read(storage, location, first.start, data);
       return first === last ? data : Buffer.concat(spans.map(({ start, end }) => data.subarray(start - first.start, end - first.start)));
     } finally {
       pins.unpin(blob);

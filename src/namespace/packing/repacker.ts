@@ -267,7 +267,7 @@ export class Repacker {
       const location = await metadataStore.locations.find(extent.blob);
       if (location === undefined) return undefined;
       const data = Buffer.allocUnsafe(extent.bytes);
-      await storage.read(location, extent.blobOffset, data);
+      await metadataStore.locations.read(storage, location, extent.blobOffset, data);
       return data;
     } catch (error) {
       if (error instanceof OperatingError) return undefined;

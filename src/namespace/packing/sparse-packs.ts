@@ -64,7 +64,7 @@ export class SparsePacks {
     if (extents > PACK_EXTENTS_MAX) return false;
     const { index, locations } = this.#metadataStore;
     const location = await locations.find(blob);
-    if (location === undefined || liveBytes >= contentBytesOf(location) * REPACK_LIVE_SHARE) return false;
+    if (location === undefined || location.loan !== undefined || liveBytes >= contentBytesOf(location) * REPACK_LIVE_SHARE) return false;
     return (await usesOf(index, blob)) === extents;
   }
 }

@@ -156,19 +156,21 @@ export class Fetcher {
   /** Reads a range of a pinned blob past the cache. It fails like `fetch`. */
   load(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
     const location = this.#locations.known(blob);
-    return location === undefined ? this.#findAndLoad(blob, offset, out) : this.#storage.read(location, offset, out);
+    return location === undefined ? this.#findAndLoad(blob, offset, out) : this.#locations.read(this.#storage, location, offset, out);
   }
 
   async #findAndLoad(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
     const location = await this.#locations.find(blob);
     if (location === undefined) throw withoutRow(blob);
-    await this.#storage.read(location, offset, out);
+    await this.#locations.read(this.#storage, location, offset, out);
   }
 
   /** Reads the range from the one or two granules of the pack that hold it. */
   #fromPack(blob: BlobId, offset: number, bytes: number): Awaitable<Fetched | undefined> {
     return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
       if (location === undefined) throw withoutRow(blob);
+      // The length of a borrowed blob may be unknown.
+      if (offset + bytes > contentBytesOf(location)) return undefined;
       return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: contentBytesOf(location) }, this.#granules);
     });
   }

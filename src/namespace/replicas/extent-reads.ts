@@ -84,7 +84,7 @@ export class ExtentReads {
     const location = (await this.parts.metadataStore.locations.find(blob)) ?? pinned;
     if (location === undefined) throw new OperatingError('EIO', `the index has no location of blob ${blob}`);
     const data = this.allocate(end - start);
-    await this.parts.storage.read(location, start, data);
+    await this.parts.metadataStore.locations.read(this.parts.storage, location, start, data);
     return data;
   }
 }

@@ -105,10 +105,17 @@ export class ClassSet implements ClassNames {
   }
 
   /** Returns true if a blob is stored as the class demands now. */
-  matches({ blob, storageClass = 0, k, m, shards }: Location, number: number | undefined): boolean {
+  matches({ blob, storageClass = 0, k, m, shards, loan }: Location, number: number | undefined): boolean {
     const wanted = this.get(number ?? storageClass);
+    if (loan !== undefined) return storageClass === wanted.number && loan.layout === this.layoutOf(storageClass);
     if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || blob < wanted.firstBlob) return false;
     return wanted.group === '' || shards.every(({ disk }) => disk === 0 || this.#groups.get(disk) === wanted.group);
+  }
+
+  /** Returns a text that changes whenever a new definition outdates the blobs of a class. */
+  layoutOf(number: number): string {
+    const { k, m, compressionLevel, firstBlob, group } = this.get(number);
+    return [k, m, compressionLevel, firstBlob, group].join(' ');
   }
 
   #publish(): void {

@@ -5,10 +5,18 @@
  * holds the lock waits for that flush. They change only blob rows, which the `MetadataStore` does not cache.
  */
 import { LRUCache } from 'lru-cache';
-import type { BlobId } from '../../base/data/ids.js';
-import type { Location } from '../../base/data/location.js';
+import { type BlobId, isBorrowed } from '../../base/data/ids.js';
+import { type Location, contentBytesOf, type Loan } from '../../base/data/location.js';
 import type { IndexStore, Transaction } from '../../index/api/index-store.js';
-import { decodeEndangered, decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../index/schema/blob-rows.js';
+import {
+  decodeEndangered,
+  decodeLocationRow,
+  encodeEndangered,
+  encodeLocationRow,
+  decodeLoan,
+  unusedKey,
+  usedKey,
+} from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, freeKey, freeRangeOfBlob, parseFreeKey } from '../../index/schema/tables.js';
 import {
   decodeLocation,
@@ -21,8 +29,9 @@ import {
   sharesDisk,
   withDigests,
 } from '../../storage/format/location-codec.js';
-import type { StoredBlob } from '../../storage/api/storage.js';
+import type { StoredBlob, Storage } from '../../storage/api/storage.js';
 import { LOCATION_CACHE_MAX } from '../limits.js';
+import { must } from '../../base/assert.js';
 
 /** A blob that is stored but has no row in the index yet. */
 export interface PendingBlob extends StoredBlob {
@@ -31,6 +40,8 @@ export interface PendingBlob extends StoredBlob {
 }
 
 export class Locations {
+  /** `PoolLoans` installs this. */
+  readBorrowed: ((loan: Loan, offset: number, out: Uint8Array) => Promise<void>) | undefined;
   readonly #index: IndexStore;
   readonly #cache = new LRUCache<BlobId, Location>({ max: LOCATION_CACHE_MAX });
   /** Incremented when a location changes or is removed, so that a read in flight does not cache an outdated row. */
@@ -51,16 +62,22 @@ export class Locations {
     return this.#cache.get(blob) ?? this.#pendingBlobs.get(blob)?.location;
   }
 
-  /** Returns the blob's location, or undefined if nothing refers to the blob. */
+  /** Returns the blob's location, or undefined if nothing refers to the blob. A borrowed blob has one until it is returned. */
   async find(blob: BlobId): Promise<Location | undefined> {
     const known = this.known(blob);
     if (known !== undefined) return known;
     const version = this.#version;
-    const row = await this.#index.get(blobKey(blob));
+    const row = await (isBorrowed(blob) ? borrowedRow(this.#index, blob) : this.#index.get(blobKey(blob)));
     if (row === undefined) return undefined;
-    const location = decodeLocation(decodeLocationRow(row));
+    const location = isBorrowed(blob) ? borrowedLocation(blob, decodeLoan(row)) : decodeLocation(decodeLocationRow(row));
     if (version === this.#version) this.#cache.set(blob, location);
     return location;
+  }
+
+  /** Reads a range of a pinned blob, from `storage` unless the blob is borrowed. */
+  read(storage: Pick<Storage, 'read'>, location: Location, offset: number, out: Uint8Array): Promise<void> {
+    const { loan } = location;
+    return loan === undefined ? storage.read(location, offset, out) : must(this.readBorrowed, 'the namespace has loans')(loan, offset, out);
   }
 
   /** Records a stored blob whose row a later transaction will write. */
@@ -189,4 +206,16 @@ export function endangeredShards(location: Location): number[] {
   return location.shards.flatMap(({ disk }, shard) =>
     disk === 0 || sharesDisk(location, shard) || disputed.includes(shard) ? [shard] : [],
   );
+}
+
+/** Returns the row of a borrowed blob, used or not. The third read finds a row that came into use again between the first two. */
+export async function borrowedRow(from: Pick<Transaction, 'get'>, local: BlobId): Promise<Buffer | undefined> {
+  return (await from.get(usedKey(local))) ?? (await from.get(unusedKey(local))) ?? from.get(usedKey(local));
+}
+
+/** Describes a borrowed blob as plain data without shards. Its length is 0 if it is not known. @throws DecodeError */
+export function borrowedLocation(local: BlobId, loan: Loan): Location {
+  const origin = loan.hint.length === 0 ? undefined : decodeLocation(loan.hint);
+  const { k = 0, m = 0 } = origin ?? {};
+  return { blob: local, codec: 0, k, m, bytes: origin ? contentBytesOf(origin) : 0, shards: [], storageClass: loan.storageClass, loan };
 }

@@ -15,7 +15,7 @@ import { looksLikeNumber, type BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
 import type { Transaction, Range, Row, IndexStore } from '../../index/api/index-store.js';
-import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf } from '../../index/schema/blob-rows.js';
+import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf, unusedKey, usedKey } from '../../index/schema/blob-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
@@ -447,7 +447,7 @@ export class MetadataTransaction implements Transaction {
       });
       return;
     }
-    return when(this.get(blobKey(blob)), (value) => {
+    return when(this.get(usedKey(blob)), (value) => {
       // A lost blob has no space to free, and must not keep its file from being deleted.
       if (value === undefined && delta < 0) {
         this.delete(endangeredKey(blob));
@@ -456,9 +456,9 @@ export class MetadataTransaction implements Transaction {
       if (value === undefined)
         throw new OperatingError('EIO', `the index has no location of blob ${blob}`, { hint: 'Run "ostraka check" on the pool.' });
       if (after > 0) return;
-      this.delete(blobKey(blob));
+      this.delete(usedKey(blob));
       this.delete(endangeredKey(blob));
-      this.put(freeKey(blob, 0), value);
+      this.put(unusedKey(blob), value);
       this.onCommit(() => {
         this.#metadataStore.locations.forget(blob);
       });

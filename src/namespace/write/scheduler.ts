@@ -5,13 +5,13 @@
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import type { Background } from '../../base/async/background.js';
-import type { NamespaceSettings } from '../api/settings.js';
 import type { Budget } from '../inodes/budget.js';
 import type { Committer } from './commits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { COMMITS_IN_FLIGHT_MAX } from '../limits.js';
 import type { WriteBack } from './write-back.js';
+import type { NamespaceSettings } from '../api/namespace.js';
 
 /** The scheduler yields after this time. Commits of small files finish synchronously and would otherwise block the event loop. */
 const YIELD_INTERVAL_MS = 5;

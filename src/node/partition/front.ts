@@ -41,6 +41,7 @@ import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
 import { forwardForOperator, forwardForUser, OPERATOR_SERVICE } from './console-front.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 import type { SharedWithLeader } from './shared-settings.js';
+import { serveLoans, type LoanServiceOptions } from '../../cluster/loans/loan-service.js';
 
 export interface PartitionFrontOptions {
   readonly leadership: Leadership;
@@ -107,6 +108,7 @@ export class PartitionFront implements RestOfCluster {
   #stopPolling: Cancel | undefined;
   #stopFollowingUsage: Cancel | undefined;
   #calls: CallServer | undefined;
+  #loans: CallServer | undefined;
   #s3: S3Server | undefined;
   #files: FileServer | undefined;
 
@@ -148,6 +150,11 @@ export class PartitionFront implements RestOfCluster {
     const askUsage = (partition: number): Promise<PartitionUsage> => this.#caller.call(partition, 'usage', undefined);
     this.#stopFollowingUsage = followUsage(store.ownerQuotas, systemClock, () => this.#others, askUsage);
     this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts), log);
+  }
+
+  /** Lends and borrows blobs. It precedes `attach`. @throws OperatingError */
+  async serveLoans(pool: LoanServiceOptions['pool']): Promise<void> {
+    this.#loans = await serveLoans({ ...this.#options, pool });
   }
 
   /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
@@ -219,6 +226,7 @@ export class PartitionFront implements RestOfCluster {
     this.#stopPolling?.();
     this.#stopFollowingUsage?.();
     await this.#calls?.close();
+    await this.#loans?.close();
     this.#caller.close();
     this.#connections.close();
     this.#operatorConnections.close();

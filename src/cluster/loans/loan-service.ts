@@ -1,0 +1,46 @@
+/** Connects the loans of a partition with those of the others, through the peer service `loans`. */
+import { asOperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { LoanService } from '../../namespace/api/loans.js';
+import type { PoolLoans } from '../../namespace/loans/pool-loans.js';
+import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
+import type { Peers } from '../peers/peers.js';
+import { partitionsOf } from '../registry/registry.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import type { Leadership } from '../api/leadership.js';
+
+const LOAN_SERVICE = 'loans';
+
+export interface LoanServiceOptions {
+  readonly pool: { readonly namespace: { readonly loans: PoolLoans }; readonly index: Pick<IndexStore, 'durable'> };
+  readonly leadership: Leadership;
+  readonly peers: Peers;
+  readonly socketOf: (service: string) => string;
+  readonly log: Log;
+}
+
+/** @throws OperatingError if the socket cannot be created */
+export async function serveLoans({ pool, leadership, peers, socketOf, log }: LoanServiceOptions): Promise<CallServer> {
+  const [{ loans }, { partition }] = [pool.namespace, leadership];
+  const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
+  const { service } = loans;
+  const caller = new Caller<LoanService>(peers, LOAN_SERVICE);
+  loans.connect({ partition, partitions: () => partitionsOf(peers.view), call: (to, name, argument) => caller.call(to, name, argument) });
+  const methods: LoanService = {
+    origins: (blobs) => service.origins(blobs).finally(confirm),
+    update: (request) => service.update(request),
+    statement: (page) => service.statement(page).finally(confirm),
+    isUndecided: () => service.isUndecided(undefined).finally(confirm),
+    // A blob never changes, so only a failure needs a confirmation.
+    read: (range) => service.read(range).catch((error: unknown) => Promise.reject(asOperatingError(error)).finally(confirm)),
+  };
+  const server = await serveCalls(socketOf(LOAN_SERVICE), methods, log);
+  loans.start();
+  return {
+    async close() {
+      await loans.close();
+      await server.close();
+      caller.close();
+    },
+  };
+}

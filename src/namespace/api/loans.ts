@@ -1,0 +1,79 @@
+/** Loans let the extents of one partition refer to blobs that another one stores. ../loans/README.md has the design. */
+import type { BlobId } from '../../base/data/ids.js';
+
+/** References to blobs that a crash releases. */
+export interface HeldBlobs {
+  /** It never fails: a release that is refused is repeated in the background. */
+  close(): Promise<void>;
+}
+
+/** Until `close`, the caller may write extents with the local ids. */
+export interface Borrowed extends HeldBlobs {
+  readonly local: ReadonlyMap<BlobId, BlobId>;
+  /** The other partitions that store the blobs. */
+  readonly lenders: ReadonlySet<number>;
+}
+
+export interface Loans {
+  /**
+   * Resolves when the loans are durable at their lenders.
+   * @param blobs ids of partition `from`, which must refer to them during the call
+   * @throws OperatingError
+   */
+  borrow(from: number, blobs: readonly BlobId[]): Promise<Borrowed>;
+}
+
+/** A blob as its lender names it. See `Loan.hint`. */
+export interface Claim {
+  readonly blob: BlobId;
+  readonly hint: Uint8Array;
+}
+
+export interface BlobOrigin extends Claim {
+  readonly lender: number;
+  readonly className: string;
+  /** False if the blob awaits conversion to the present definition of its class. */
+  readonly matchesClass: boolean;
+}
+
+/** Changes the loans of one borrower at one lender. */
+export interface LoanRequest {
+  readonly borrower: number;
+  /** It rises with each request, also from one leader to the next. The lender refuses a request that a later one has overtaken. */
+  readonly serial: number;
+  readonly claims: readonly Claim[];
+  readonly returns: readonly BlobId[];
+  /** All loans in this range of ids are returned, except for `claims`. The range has no end if `last` is undefined. */
+  readonly only?: { readonly after: BlobId; readonly last: BlobId | undefined } | undefined;
+}
+
+/** A page of all that a partition borrows from one lender. */
+export interface Statement extends LoanRequest {
+  /** The next page begins after this id, if there is one. */
+  readonly last: BlobId | undefined;
+}
+
+/** What partitions ask each other. Every call may be repeated or arrive late. */
+export interface LoanService {
+  origins(blobs: readonly BlobId[]): Promise<BlobOrigin[]>;
+  /** Resolves when the change is durable, with the claimed blobs that the lender does not have. */
+  update(request: LoanRequest): Promise<BlobId[]>;
+  statement(page: { readonly lender: number; readonly after: BlobId }): Promise<Statement>;
+  isUndecided(nothing: undefined): Promise<boolean>;
+  read(range: { readonly blob: BlobId; readonly offset: number; readonly bytes: number }): Promise<Uint8Array>;
+}
+
+export type LoanCall = <Name extends keyof LoanService>(
+  partition: number,
+  name: Name,
+  argument: Parameters<LoanService[Name]>[0],
+) => Promise<Awaited<ReturnType<LoanService[Name]>>>;
+
+/** Connects a partition with the others. */
+export interface LoanPeers {
+  readonly partition: number;
+  /** Returns the numbers of all partitions. */
+  readonly partitions: () => readonly number[];
+  /** Calls a partition's leader, which may be the caller. Except for data, an answer must come from a confirmed leader and be durable. */
+  readonly call: LoanCall;
+}

@@ -1,0 +1,132 @@
+/** The loans of one partition. It borrows for a move, answers the other partitions, and returns unused loans in the background. */
+import { must } from '../../base/assert.js';
+import { Mutex } from '../../base/async/mutex.js';
+import { Repeater } from '../../base/async/repeater.js';
+import type { BlobId } from '../../base/data/ids.js';
+import { asOperatingError } from '../../base/errors.js';
+import { usedKey } from '../../index/schema/blob-rows.js';
+import { isUndecided } from '../../index/schema/pool-rows.js';
+import { stagedBlobKey, writeBackKey } from '../../index/schema/tables.js';
+import { encodeNumber, encodeWriteBack } from '../../index/schema/work-rows.js';
+import type { BlobOrigin, Borrowed, HeldBlobs, LoanPeers, Loans, LoanService } from '../api/loans.js';
+import { abortWriteBack } from '../content/staged-blobs.js';
+import { LOAN_ROUND_MS, LOAN_STEP_BLOBS } from '../limits.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { Borrower } from './borrower.js';
+import { Lender } from './lender.js';
+import { originOf } from './origins.js';
+import { Link, type LoanParts } from './parts.js';
+
+export class PoolLoans implements Loans {
+  readonly service: LoanService;
+  readonly #link = new Link();
+  readonly #lender: Lender;
+  readonly #borrower: Borrower;
+  readonly #repeater: Repeater;
+  readonly #rounds = new Mutex();
+  /** The write-backs of holds that could not be released. No hold can begin while that lasts. */
+  readonly #unreleased = new Set<number>();
+
+  constructor(private readonly parts: LoanParts) {
+    const { metadataStore, clock, log } = parts;
+    const link = this.#link;
+    this.#lender = new Lender(parts);
+    this.#borrower = new Borrower(parts, link);
+    this.#repeater = new Repeater({ clock, log, what: 'the settling of loans', intervalMs: LOAN_ROUND_MS, round: () => this.settle() });
+    this.service = {
+      origins: async (blobs) => Promise.all(blobs.map((blob) => originOf(parts, link.peers.partition, blob))),
+      update: (request) => this.#lender.update(request),
+      statement: ({ lender, after }) => this.#borrower.statement(lender, after),
+      isUndecided: () => isUndecided(metadataStore.index),
+      read: ({ blob, offset, bytes }) => this.#lender.read(blob, offset, bytes),
+    };
+    metadataStore.locations.readBorrowed = async ({ lender, blob }, offset, out) =>
+      out.set(await link.call(lender, 'read', { blob, offset, bytes: out.length }));
+  }
+
+  connect(peers: LoanPeers): void {
+    this.#link.connect(peers);
+  }
+
+  /** Calls `settle` regularly from now on. */
+  start(): void {
+    this.#repeater.start();
+  }
+
+  async close(): Promise<void> {
+    this.#link.close();
+    await this.#repeater.stop();
+  }
+
+  /** Keeps blobs from being freed or returned. It skips those without a row. If the transaction does not commit, nothing needs closing. */
+  async hold(change: MetadataTransaction, blobs: Iterable<BlobId>): Promise<HeldBlobs> {
+    const writeBackId = this.#begin(change);
+    for (const blob of new Set(blobs)) {
+      if ((await change.get(usedKey(blob))) === undefined) continue;
+      change.put(stagedBlobKey(writeBackId, blob), encodeNumber(0));
+      change.addReferences(blob, 1);
+    }
+    return { close: () => this.#release(writeBackId) };
+  }
+
+  #begin(change: MetadataTransaction): number {
+    const writeBackId = this.parts.newWriteBackId();
+    change.put(writeBackKey(writeBackId), encodeWriteBack({ session: this.parts.epoch, ino: 0 }));
+    return writeBackId;
+  }
+
+  async #release(writeBackId: number): Promise<void> {
+    try {
+      // The next daemon releases what is held when this one closes.
+      if (!this.#repeater.stopped) await abortWriteBack(this.parts.metadataStore, writeBackId, this.parts.clock);
+      this.#unreleased.delete(writeBackId);
+    } catch (error) {
+      asOperatingError(error);
+      this.#unreleased.add(writeBackId);
+    }
+  }
+
+  async borrow(from: number, blobs: readonly BlobId[]): Promise<Borrowed> {
+    const [local, lenders, ids] = [new Map<BlobId, BlobId>(), new Set<number>(), [...new Set(blobs)]];
+    if (ids.length === 0) return { local, lenders, close: () => Promise.resolve() };
+    const { partition } = this.#link.peers;
+    this.parts.checkWritable();
+    const { value: writeBackId } = await this.parts.metadataStore.change((change) => this.#begin(change));
+    try {
+      while (ids.length > 0) {
+        const step = ids.splice(0, LOAN_STEP_BLOBS);
+        const origins = await this.#link.call(from, 'origins', step);
+        for (const lender of new Set(origins.map((origin) => origin.lender))) {
+          const own = origins.filter((origin) => origin.lender === lender);
+          const found = await (lender === partition ? this.#takeBack(own, writeBackId) : this.#borrower.borrow(lender, own, writeBackId));
+          if (lender !== partition) lenders.add(lender);
+          for (const [at, origin] of origins.entries())
+            if (origin.lender === lender) local.set(must(step[at], 'each origin has a blob'), found.get(origin.blob) ?? origin.blob);
+        }
+      }
+    } catch (error) {
+      await this.#release(writeBackId);
+      throw error;
+    }
+    return { local, lenders, close: () => this.#release(writeBackId) };
+  }
+
+  /** Stages blobs of this partition. One that is gone needs a row for its extents, so it is borrowed. Returns the local ids of those. */
+  async #takeBack(origins: readonly BlobOrigin[], writeBackId: number): Promise<Map<BlobId, BlobId>> {
+    const { value: gone } = await this.parts.metadataStore.change(async (change) => {
+      const absent: BlobOrigin[] = [];
+      for (const origin of origins)
+        if (!(await this.#lender.refer(change, stagedBlobKey(writeBackId, origin.blob), origin))) absent.push(origin);
+      return absent;
+    });
+    return gone.length === 0 ? new Map() : this.#borrower.borrow(this.#link.peers.partition, gone, writeBackId);
+  }
+
+  /** Does one round of the background work. @throws OperatingError */
+  settle(): Promise<void> {
+    return this.#rounds.enqueue(async () => {
+      for (const writeBackId of [...this.#unreleased]) await this.#release(writeBackId);
+      await this.#borrower.returnUnused();
+    });
+  }
+}
