@@ -147,7 +147,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
-    loans: new PoolLoans({ ...rewriting, changes, log, checkWritable }),
+    loans: new PoolLoans({ ...rewriting, changes, log, checkWritable, readOnly: options.readOnly }),
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
     lockedFiles,
     linkedLocks,

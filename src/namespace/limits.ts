@@ -241,3 +241,7 @@ export const EMPTY_DIRECTORIES_MAX = 1000;
 export const LOAN_STEP_BLOBS = 256;
 /** How often a partition returns unused loans. It only delays the freeing of space. */
 export const LOAN_ROUND_MS = 1000;
+/** How often a borrower asks its lenders for lost blobs. Each answer takes a pass over the endangered blobs. */
+export const LOAN_POLL_MS = 60_000;
+/** The lost loans that are handled at a time, in one transaction. More appear when these are repaired or given up. */
+export const LOST_LOANS_MAX = 1000;

@@ -203,7 +203,7 @@ class PoolOpener {
     const common = { index, working, storage, diskSet, clock, log, epoch: quorum.epoch };
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
-    const check = new CheckJob({ ...common, metadataStore: namespace.metadataStore, metadata, backUp, quiet: readOnly });
+    const check = new CheckJob({ ...common, namespace, metadata, backUp, quiet: readOnly });
     for (const kind of [check.kind, ...backups.kinds]) jobs.register(kind);
     this.#closing.push(() => sealing?.close());
     if (!unwritable) {

@@ -20,6 +20,7 @@ export const blobPlaceSchema = v.object({
   compressed: about('This field and the next two describe the entire blob, which may hold other files too.', v.optional(flag)),
   content_bytes: v.optional(count),
   stored_bytes: about('Without parity.', v.optional(count)),
+  lender: about('The other partition that stores the blob. The list of shards is then empty.', v.optional(count)),
   /** The disk number of each shard, the K data shards first. Null means that the shard is missing and waits to be rebuilt. */
   shards: v.array(v.nullable(count)),
 });
@@ -58,6 +59,7 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
     compressed: isCompressed(location),
     content_bytes: contentBytesOf(location),
     stored_bytes: location.bytes,
+    ...(location.loan && { lender: location.loan.lender }),
     shards: location.shards.map(({ disk }) => (disk === 0 ? null : disk)),
   }));
   const named = new Set(blobs.flatMap(({ shards }) => shards));

@@ -17,6 +17,7 @@ import type { Pool } from '../../pool/pool.js';
 import { LOST_FILES_MAX } from '../limits.js';
 import { putBack } from './put-back.js';
 import type { LostList, PutBack, ListedLoss } from './reports.js';
+import { lostBorrowed } from '../../namespace/loans/losses.js';
 
 export async function listLost(pool: Pool, givenUp: boolean): Promise<LostList> {
   return list(pool, givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool));
@@ -46,8 +47,9 @@ async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promise<Lost
   }
 }
 
-async function lostBlobs({ index }: Pool): Promise<Set<BlobId>> {
-  const lost = new Set<BlobId>();
+async function lostBlobs({ index, namespace, services }: Pool): Promise<Set<BlobId>> {
+  if (services !== undefined) await namespace.loans.losses.refresh();
+  const lost = new Set(await lostBorrowed(index, systemClock));
   for await (const rows of endangeredRows(index, systemClock))
     for (const { blob } of rows.filter((row) => row !== undefined))
       if (lost.size < LOST_BLOBS_MAX && (await isKnownLost(index, await rowLocation(index, blob)))) lost.add(blob);

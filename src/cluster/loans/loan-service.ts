@@ -2,17 +2,16 @@
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { LoanService } from '../../namespace/api/loans.js';
-import type { PoolLoans } from '../../namespace/loans/pool-loans.js';
 import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
 import type { Peers } from '../peers/peers.js';
 import { partitionsOf } from '../registry/registry.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import type { Leadership } from '../api/leadership.js';
+import { proveLoss, type LostFileOptions } from '../../durability/recover/lost-file.js';
 
 const LOAN_SERVICE = 'loans';
 
 export interface LoanServiceOptions {
-  readonly pool: { readonly namespace: { readonly loans: PoolLoans }; readonly index: Pick<IndexStore, 'durable'> };
+  readonly pool: Omit<LostFileOptions, 'clock'>;
   readonly leadership: Leadership;
   readonly peers: Peers;
   readonly socketOf: (service: string) => string;
@@ -25,10 +24,20 @@ export async function serveLoans({ pool, leadership, peers, socketOf, log }: Loa
   const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
   const { service } = loans;
   const caller = new Caller<LoanService>(peers, LOAN_SERVICE);
-  loans.connect({ partition, partitions: () => partitionsOf(peers.view), call: (to, name, argument) => caller.call(to, name, argument) });
+  loans.connect({
+    partition,
+    partitions: () => partitionsOf(peers.view),
+    call: (to, name, argument) => caller.call(to, name, argument),
+    proveLoss: (location) => proveLoss(pool, location),
+  });
   const methods: LoanService = {
     origins: (blobs) => service.origins(blobs).finally(confirm),
-    update: (request) => service.update(request),
+    update: (request) => service.update(request).finally(confirm),
+    lost: (borrower) => service.lost(borrower).finally(confirm),
+    examine: (request) => service.examine(request).finally(confirm),
+    prove: (blob) => service.prove(blob).finally(confirm),
+    // The count is only an estimate.
+    uses: (origin) => service.uses(origin),
     statement: (page) => service.statement(page).finally(confirm),
     isUndecided: () => service.isUndecided(undefined).finally(confirm),
     // A blob never changes, so only a failure needs a confirmation.

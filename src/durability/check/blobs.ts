@@ -3,7 +3,7 @@
  * recorded, and no space is both free and in use. References are counted for a bounded run of blobs at a time, with one pass over all
  * extents for each run.
  */
-import type { BlobId } from '../../base/data/ids.js';
+import { type BlobId, isBorrowed } from '../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import {
@@ -30,11 +30,13 @@ import {
   TABLES,
   writeBackKey,
 } from '../../index/schema/tables.js';
-import { samePlace } from '../../storage/format/location-codec.js';
+import { samePlace, blobEpoch } from '../../storage/format/location-codec.js';
 import { CHECK_BLOBS_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { dropRow } from './repairs.js';
 import { attempt, blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
+import { encodeSetting, featureKey, unverifiedLoansEpoch, unverifiedLoansKey } from '../../index/schema/pool-rows.js';
+import type { Transaction } from '../../index/api/index-store.js';
 
 /** The check yields to other work after this many single-row lookups. */
 const BLOBS_BETWEEN_PAUSES = 128;
@@ -191,6 +193,7 @@ async function checkReferences(
       if (location === undefined) return false;
       for (const key of [usedKey(blob), referencesKey(blob), endangeredKey(blob)]) tx.delete(key);
       tx.put(unusedKey(blob), location);
+      await doubtLoans(tx, blob);
       return true;
     });
     return;
@@ -201,8 +204,15 @@ async function checkReferences(
     if ((await tx.get(usedKey(blob))) === undefined) return false;
     if (counted > 1) tx.put(referencesKey(blob), encodeReferences(counted));
     else tx.delete(referencesKey(blob));
+    await doubtLoans(tx, blob);
     return true;
   });
+}
+
+/** The missing reference may have been a loan, so the blob is not freed until the other partitions have stated what they borrow. */
+async function doubtLoans(tx: Transaction, blob: BlobId): Promise<void> {
+  if (isBorrowed(blob) || (await tx.get(featureKey('loans'))) === undefined) return;
+  tx.put(unverifiedLoansKey(), encodeSetting(String(Math.max(blobEpoch(blob) + 1, await unverifiedLoansEpoch(tx)))));
 }
 
 async function checkLocation(

@@ -10,7 +10,7 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { blobKey, TABLES } from '../../index/schema/tables.js';
+import { TABLES } from '../../index/schema/tables.js';
 import { exemptFromLocks } from '../../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../limits.js';
@@ -29,6 +29,9 @@ import { checkClasses } from './classes.js';
 import { checkLocks } from './locks.js';
 import { checkVersions } from './versions.js';
 import { checkSnapshots } from './snapshots.js';
+import { checkBorrowedData, checkLoans } from './loans.js';
+import type { PoolLoans } from '../../namespace/loans/pool-loans.js';
+import { usedKey } from '../../index/schema/blob-rows.js';
 
 export interface CheckOptions {
   readonly index: IndexStore;
@@ -39,6 +42,8 @@ export interface CheckOptions {
   readonly failedDisks?: ReadonlySet<number>;
   /** How to read the records. Without it, only the index is checked. */
   readonly records?: { readonly storage: RecordsOptions['storage']; readonly depth: RecordDepth };
+  /** Lets the check of the records include the borrowed blobs. */
+  readonly loans?: Pick<PoolLoans, 'examine'>;
   /** Called with the current phase and its progress in rows, or in blobs while records are read. */
   readonly progress?: (phase: CheckPhase, done: number, total: number) => void;
   /** Called often. It may throw to end the check early. */
@@ -100,12 +105,15 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     await checkContents(reading, findings);
     await checkSnapshots(reading, findings, census);
     begin('blobs', census.rows);
+    await checkLoans(reading, findings);
     await checkBlobs(reading, findings, { disks, doubtful: refersDoubtfully(census) });
     begin('quotas', census.rows);
     await checkQuotas(reading, findings, census);
     await checkCounters(reading, findings, census);
     begin('records', census.blobs);
     const found = records === undefined ? undefined : await checkRecords({ ...records, index, view, pause, findings, failedDisks, disks });
+    if (records !== undefined)
+      await checkBorrowedData(reading, findings, index, async (lender, blobs) => options.loans?.examine(lender, blobs, records.depth));
     const counts = Object.fromEntries(findings.counts) as CheckReport['counts'];
     const report = {
       position: view.position,
@@ -205,7 +213,7 @@ async function withLost(after: CheckReport, before: CheckReport, index: IndexSto
   const lost: Finding[] = [];
   const counts = { ...after.counts };
   for (const finding of before.findings)
-    if (isLasting(finding, after) && finding.blob !== undefined && (await index.get(blobKey(finding.blob))) !== undefined) {
+    if (isLasting(finding, after) && finding.blob !== undefined && (await index.get(usedKey(finding.blob))) !== undefined) {
       lost.push(finding);
       counts[finding.code] = (counts[finding.code] ?? 0) + 1;
     }

@@ -15,6 +15,8 @@ import {
   restoredKey,
   restoringKey,
   featureKey,
+  unstatedLoansKey,
+  unverifiedLoansKey,
 } from '../../index/schema/pool-rows.js';
 import { encodeReplica } from '../../index/schema/replica-rows.js';
 import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
@@ -25,6 +27,7 @@ import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import type { Repair } from './finding.js';
 import { attempt, DECODERS } from '../survey/rows.js';
 import { recreateSnapshot } from './snapshots.js';
+import { parseLoanKey } from '../../index/schema/blob-rows.js';
 
 export interface Remedy {
   /** The description of the repair for the operator. */
@@ -46,6 +49,8 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.lockedEntry,
   TABLES.endedUpload,
   TABLES.versionLink,
+  TABLES.borrowed,
+  TABLES.borrowedId,
 ]);
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */
@@ -56,6 +61,10 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
       return dropped(key, 'the unfinished write-back is removed, and its staged blobs are checked next');
     case TABLES.stagedBlob:
       if (attempt(() => parseStagedBlobKey(key)) === undefined) return undefined;
+      return rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
+    case TABLES.lent:
+      if (attempt(() => parseLoanKey(key)) === undefined)
+        return dropped(key, 'the row is removed, and the other partitions are asked what they borrow');
       return rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
     case TABLES.free:
       return dropped(key, 'the row is removed, and the next mount searches the disks for unused records', [
@@ -204,6 +213,8 @@ function setting(key: Buffer): Remedy | undefined {
   if (key.equals(cleanStopKey()))
     return dropped(key, 'the clean-stop marker is removed, and the next mount searches the disks for unused records');
   if (key.equals(restoredKey())) return rewritten(key, 'the marker of a recovery is written again', async () => encodeSetting('0'));
+  if (key.equals(unverifiedLoansKey()) || key.equals(unstatedLoansKey()))
+    return rewritten(key, 'the loans are compared with the other partitions', async () => encodeSetting(String(Number.MAX_SAFE_INTEGER)));
   if (key.equals(keepUnknownKey()))
     return rewritten(key, 'all data that belongs to no file is kept until you run "ostraka recover --discard-unknown"', async () =>
       encodeSetting(String(Number.MAX_SAFE_INTEGER)),

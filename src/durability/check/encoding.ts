@@ -63,6 +63,7 @@ export interface Census {
 /** The names of the tables in ../../index/schema/README.md, where they differ from the identifiers. */
 const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.stagedBlob]: 'staged blob',
+  [TABLES.borrowedId]: 'borrowed id',
   [TABLES.quotaWalk]: 'quota walk',
   [TABLES.ownerQuota]: 'owner quota',
   [TABLES.writeBack]: 'write-back',

@@ -48,6 +48,7 @@ export const RULES = {
   allocated: rule('warning', 2),
   'blob-missing': rule('error', 1),
   'blob-unreferenced': rule('warning', 2),
+  'loan-row': rule('error', 0),
   'blob-disk': rule('error', 2),
   location: rule('error', 1),
   references: rule('error', 2),

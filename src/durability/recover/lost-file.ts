@@ -10,7 +10,7 @@ import { FRAME_BYTES, KiB } from '../../base/limits.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeEndangered } from '../../index/schema/blob-rows.js';
+import { decodeEndangered, borrowedKey } from '../../index/schema/blob-rows.js';
 import { GIVEN_UP, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
@@ -22,6 +22,8 @@ import { SavedState } from '../../namespace/snapshots/saved-state.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { geometryOf } from '../../storage/format/record.js';
 import { attempt } from '../survey/rows.js';
+import type { Loss } from '../../namespace/api/loans.js';
+import { decodeLocation } from '../../storage/format/location-codec.js';
 
 /** A hole is yielded in pieces of this size. */
 const PIECE_BYTES = 64 * KiB;
@@ -40,7 +42,7 @@ export interface FileId {
 export interface LostFileOptions {
   readonly index: IndexStore;
   readonly storage: Storage;
-  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins'>;
+  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'loans'>;
   readonly diskSet: DiskSet;
   readonly clock: Clock;
 }
@@ -58,6 +60,7 @@ export const lostBytesOf = (pieces: readonly Piece[]): number => pieces.reduce((
 /** Whether a reader, scrub, heal or a recovery has found that too few shards of a blob are intact. */
 export async function isKnownLost(index: Pick<IndexStore, 'get'>, location: Location | undefined): Promise<boolean> {
   if (location === undefined) return false;
+  if (location.loan !== undefined) return (await index.get(borrowedKey('lost', location.blob))) !== undefined;
   const row = await index.get(endangeredKey(location.blob));
   return location.inconsistent === true || (row !== undefined && (attempt(() => decodeEndangered(row))?.length ?? 0) > location.m);
 }
@@ -114,7 +117,7 @@ export class LostFile {
   /** @throws OperatingError if the data cannot be read now, but may not be lost */
   async #read({ blob, blobOffset, bytes }: LostExtent['extent']): Promise<Pick<LostExtent, 'location' | 'pieces'>> {
     if (blob === GIVEN_UP) return { location: undefined, pieces: [{ bytes, data: undefined }] };
-    const { namespace, storage, diskSet } = this.options;
+    const { namespace, storage } = this.options;
     namespace.pins.pin(blob);
     try {
       const location = await namespace.metadataStore.locations.find(blob);
@@ -123,7 +126,7 @@ export class LostFile {
       const read = async (start: number, count: number): Promise<Piece> => {
         const data = Buffer.allocUnsafeSlow(count);
         try {
-          await storage.read(location, blobOffset + start, data);
+          await namespace.metadataStore.locations.read(storage, location, blobOffset + start, data);
           return { bytes: count, data };
         } catch (error) {
           if (!isErrno(error, 'EIO')) throw error;
@@ -132,37 +135,47 @@ export class LostFile {
       };
       const whole = await read(0, bytes);
       if (whole.data !== undefined) return { location, pieces: [whole] };
+      const { loan } = location;
+      const prove = async (): Promise<Loss> => {
+        const loss = await (loan === undefined ? proveLoss(this.options, location) : namespace.loans.proveLoss(loan));
+        if (loss !== 'none') return loss;
+        throw new OperatingError('EAGAIN', `blob ${blob} could not be read, but has enough shards`, { hint: 'Try again.' });
+      };
+      if ((await prove()) === 'total') return { location, pieces: [whole] };
       const pieces: Piece[] = [];
-      if ((await this.#shardsLeft(location, 'headers')) === 0) pieces.push(whole);
-      else
-        for (let at = 0; at < bytes;) {
-          const end = Math.min(bytes, unitEnd(location, blobOffset + at) - blobOffset);
-          append(pieces, await read(at, end - at));
-          at = end;
-        }
-      const isLost =
-        location.inconsistent === true ||
-        (await this.#shardsLeft(location, 'frames')) < location.k ||
-        (await storage.alteredShards(location)) === undefined;
-      checkDisks(diskSet);
-      if (!isLost) throw new OperatingError('EAGAIN', `blob ${blob} could not be read, but has enough shards`, { hint: 'Try again.' });
+      for (let at = 0; at < bytes;) {
+        const end = Math.min(bytes, unitEnd(location, blobOffset + at) - blobOffset);
+        append(pieces, await read(at, end - at));
+        at = end;
+      }
+      // A disk may have gone offline during the reads.
+      await prove();
       return { location, pieces };
     } finally {
       namespace.pins.unpin(blob);
     }
   }
+}
 
+/** Examines the shards of a pinned blob. @throws OperatingError EBUSY if a disk is offline */
+export async function proveLoss({ storage, diskSet }: Pick<LostFileOptions, 'storage' | 'diskSet'>, location: Location): Promise<Loss> {
   /** Counts the shards that are not known to be gone or bad. */
-  async #shardsLeft(location: Location, depth: 'headers' | 'frames'): Promise<number> {
-    const { storage, diskSet } = this.options;
+  const left = async (depth: 'headers' | 'frames'): Promise<number> => {
     const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) => (BAD_RECORD.includes(code) ? shard : []));
     return location.shards.filter(({ disk }, shard) => diskSet.disk(disk) !== undefined && !bad.includes(shard)).length;
-  }
+  };
+  const isLost =
+    location.inconsistent === true || (await left('frames')) < location.k || (await storage.alteredShards(location)) === undefined;
+  const loss = !isLost ? 'none' : (await left('headers')) === 0 ? 'total' : 'partial';
+  checkDisks(diskSet);
+  return loss;
 }
 
 /** Returns the end of the frame or chunk that holds this byte of a blob. Such a unit can be read entirely or not at all. */
 function unitEnd(location: Location, at: number): number {
-  if (location.codec !== 0) return at - (at % CHUNK_BYTES_MIN) + CHUNK_BYTES_MIN;
+  const { loan } = location;
+  if (loan !== undefined && loan.hint.length > 0) return unitEnd(decodeLocation(loan.hint), at);
+  if (loan !== undefined || location.codec !== 0) return at - (at % CHUNK_BYTES_MIN) + CHUNK_BYTES_MIN;
   const { shardBytes } = geometryOf(location);
   const inShard = at % shardBytes;
   return at - inShard + Math.min(shardBytes, inShard - (inShard % FRAME_BYTES) + FRAME_BYTES);

@@ -20,9 +20,15 @@ import {
   settingRange,
   settingsRevisionOf,
   tokensKey,
+  featureKey,
+  unstatedLoansKey,
+  unverifiedLoansKey,
 } from '../../index/schema/pool-rows.js';
 import { parseFreeKey, TABLES } from '../../index/schema/tables.js';
 import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import { readSuperblock } from '../../disk/identity/superblock-file.js';
+import { ignoreFailure } from '../../base/errors.js';
 
 /** Rows that describe only the moment of the export, and are not restored. */
 const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
@@ -111,13 +117,21 @@ async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<vo
     });
 }
 
+/** Whether the partition has ever lent or borrowed. The superblocks know that even if the index is older than the first loan. */
+export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
+  const superblocks = await Promise.all(diskSet.members().flatMap(({ disk }) => (disk ? readSuperblock(disk).catch(ignoreFailure) : [])));
+  return superblocks.some((superblock) => superblock?.features?.includes('loans'));
+}
+
 /** Removes the marker, so that the pool can be served under the rules of older-index.ts. Every kind of recovery must end here. */
-export async function finishRestore(index: IndexStore, epoch: number): Promise<void> {
+export async function finishRestore(index: IndexStore, epoch: number, hadLoans = false): Promise<void> {
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
     // An older index may hold a token that was revoked later.
     tx.delete(tokensKey());
     await markRestored(tx, epoch);
+    if (hadLoans || (await tx.get(featureKey('loans'))) !== undefined)
+      for (const key of [unverifiedLoansKey(), unstatedLoansKey()]) tx.put(key, encodeSetting(String(epoch)));
   });
   await index.durable(position);
 }

@@ -7,7 +7,8 @@
  * to P. After a crash between freeing the space and deleting the row, the space is freed again, which is harmless. If a disk refuses to
  * free the space, the row stays and is retried. The daemon starts one collector for each writable pool.
  *
- * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14).
+ * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14). The same holds
+ * until the other partitions of a cluster have stated what they borrow.
  */
 import { must } from '../../base/assert.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
@@ -30,6 +31,7 @@ import { Repeater } from '../../base/async/repeater.js';
 import type { Log } from '../../base/log.js';
 import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
 import { undecidedEpoch } from './older-index.js';
+import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 
 export interface CollectorOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins'>;
@@ -136,7 +138,7 @@ export class Collector {
     await this.#dropContents();
     const { index } = this.#options.namespace.metadataStore;
     if (urgent) this.#found = undefined;
-    const undecided = await undecidedEpoch(index);
+    const undecided = Math.max(await undecidedEpoch(index), await unverifiedLoansEpoch(index));
     const skips = !urgent && undecided > 0 && this.#options.clock.monotonicMs() < this.#skipsUntilMs;
     for (let start = skips ? freeKey(makeBlobId(Math.min(undecided, EPOCH_MAX), 0), 0) : undefined; !this.#repeater.stopped;) {
       this.#found ??= await this.#find(start, undecided);

@@ -6,7 +6,14 @@
  */
 import { DecodeError } from '../../base/data/bytes.js';
 import type { IndexStore, Row, Transaction } from '../../index/api/index-store.js';
-import { decodeSetting, encodeSetting, keepUnknownKey, restoredEpoch, restoredKey } from '../../index/schema/pool-rows.js';
+import {
+  decodeSetting,
+  encodeSetting,
+  keepUnknownKey,
+  restoredEpoch,
+  restoredKey,
+  unverifiedLoansEpoch,
+} from '../../index/schema/pool-rows.js';
 import { countersKey } from '../../index/schema/tables.js';
 import { decodeCounters, encodeCounters } from '../../index/schema/work-rows.js';
 import { attempt } from '../survey/rows.js';
@@ -27,6 +34,12 @@ export async function keptEpoch(index: Pick<IndexStore, 'get'>): Promise<number 
   const epoch = Number(decodeSetting(row));
   if (!Number.isSafeInteger(epoch)) throw new DecodeError('the index row that protects the data kept by a recovery is damaged');
   return epoch;
+}
+
+/** Works like `keptEpoch`, and also covers the blobs that another partition may have borrowed without this index knowing. */
+export async function protectedEpoch(index: Pick<IndexStore, 'get'>): Promise<number | undefined> {
+  const [kept, unverified] = [await keptEpoch(index), await unverifiedLoansEpoch(index)];
+  return unverified > (kept ?? 0) ? unverified : kept;
 }
 
 /** Returns the epoch of the recovery about which the operator has not decided yet, or 0. A damaged marker protects all epochs. */

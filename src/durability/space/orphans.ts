@@ -19,7 +19,7 @@ import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { blobEpoch, missingShards } from '../../storage/format/location-codec.js';
 import type { FoundRecord, SegmentFilter, Storage } from '../../storage/api/storage.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';
-import { keptEpoch } from './older-index.js';
+import { keptEpoch, protectedEpoch } from './older-index.js';
 import { locationIn } from '../survey/rows.js';
 import { rowLocation } from '../survey/survey.js';
 
@@ -57,7 +57,7 @@ export async function isKnown(index: IndexStore, storage: Pick<Storage, 'current
   const free = await index.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
   const rows = [...(row === undefined ? [] : [row]), ...free.map(({ value }) => value)].map(locationIn);
   // After a recovery, the record may be all that is left of a file.
-  if (row === undefined && blobEpoch(record.blob) < ((await keptEpoch(index)) ?? 0)) return true;
+  if (row === undefined && blobEpoch(record.blob) < ((await protectedEpoch(index)) ?? 0)) return true;
   return rows.some((location) => location === undefined || names(location) || names(storage.current(location)));
 }
 

@@ -13,7 +13,7 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import { encodeSetting, lastSearch, lastSearchKey, type LastSearch } from '../../index/schema/pool-rows.js';
 import type { SegmentFilter, Storage } from '../../storage/api/storage.js';
 import { FULL_SEARCH_DELAY_MS, FULL_SEARCH_SECONDS, SEARCHED_LAST_SEGMENTS } from '../limits.js';
-import { keptEpoch } from './older-index.js';
+import { protectedEpoch } from './older-index.js';
 
 export interface SearchScopeOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact'>;
@@ -58,7 +58,7 @@ export class SearchScope {
   /** @param search resolves with true if it has ended with all stores online. Without a filter it covers all segments. */
   async run(search: (filter?: SegmentFilter) => Promise<boolean>): Promise<void> {
     const { index, epoch, clock } = this.options;
-    const [last, kept, wanted] = [await lastSearch(index), (await keptEpoch(index)) ?? null, this.#wantsAll];
+    const [last, kept, wanted] = [await lastSearch(index), (await protectedEpoch(index)) ?? null, this.#wantsAll];
     // A recovery changes which records are stranded, and so does the decision about it.
     const since = wanted || last?.kept !== kept ? undefined : last;
     let isComplete = (this.#wantsAll = false);

@@ -11,10 +11,11 @@ import { blobKey } from '../../index/schema/tables.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { CheckResult } from '../../pool/jobs/check-job.js';
 import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
+import { lostBorrowed } from '../../namespace/loans/losses.js';
 
 export interface DamagedBlobs {
   readonly endangered: number;
-  /** The endangered blobs that lack more shards than their code has parity. */
+  /** The endangered blobs that lack more shards than their code has parity, and the borrowed blobs that are marked as lost. */
   readonly lost: number;
   /** For each class with endangered blobs, how many more shards the worst of them can lose. */
   readonly spare: ReadonlyMap<number, number>;
@@ -26,7 +27,7 @@ export interface DamagedBlobs {
  */
 export async function countDamagedBlobs(store: MetadataStore, clock: Clock, unavailable: ReadonlySet<DiskNumber>): Promise<DamagedBlobs> {
   const { index, classes, features } = store;
-  const count = { endangered: 0, lost: 0, spare: new Map<number, number>() };
+  const count = { endangered: 0, lost: (await lostBorrowed(index, clock)).length, spare: new Map<number, number>() };
   const standard = { storageClass: 0, m: classes.get().m };
   const parityMin = Math.min(...classes.all().map(({ m }) => m));
   const mostBad = { seen: 0 };

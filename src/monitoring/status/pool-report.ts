@@ -42,6 +42,7 @@ import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/p
 import { deriveHealth, type DiskFacts, type OpenPoolFacts } from '../health/verdict.js';
 import { reportClasses } from './class-status.js';
 import { reportQuotas } from './quota-usage.js';
+import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -119,6 +120,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   });
   const warnings = await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data'));
   const remarks = [...notes(options, emptied, keptUnknown), ...(await secretNotes(pool, examined, warnings.length > 0))];
+  const loanRemarks = await loanNotes(pool, lost);
   const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
   return {
     pool: name,
@@ -128,7 +130,13 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     problems,
     disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
     warnings,
-    messages: [...problems.map(({ message }) => message), ...copyNotes(copies), ...targetNotes(options.targets), ...remarks],
+    messages: [
+      ...problems.map(({ message }) => message),
+      ...copyNotes(copies),
+      ...targetNotes(options.targets),
+      ...remarks,
+      ...loanRemarks,
+    ],
     code: formatCode(pool.namespace.classes.defined.get()),
     ...classes.status,
     mountpoint: mountpoint ?? null,
@@ -187,6 +195,16 @@ async function secretNotes(
   if (sealing === undefined || sealing.shares.keys.size === 0 || sharesDevices) return [];
   const holders = disks.map(({ directory, fileSystem, report }) => ({ directory, fileSystem, isWitness: report.role === 'witness' }));
   return shareRisks(holders, sealing.shares.machine);
+}
+
+async function loanNotes({ index, namespace }: Pool, lostBlobs: number): Promise<string[]> {
+  const borrowers = lostBlobs === 0 ? [] : [...(await namespace.loans.losses.lent()).keys()];
+  const found = borrowers.map((borrower) => `Files of partition ${borrower} have data in the lost blobs. That partition lists them.`);
+  if ((await unverifiedLoansEpoch(index)) > 0)
+    found.push(
+      'Other partitions may refer to data of this one. No older data is freed until all of them run and have no undecided recovery.',
+    );
+  return found;
 }
 
 function copyNotes(copies: CopiesReport | undefined): string[] {

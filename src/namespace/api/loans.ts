@@ -1,5 +1,6 @@
 /** Loans let the extents of one partition refer to blobs that another one stores. ../loans/README.md has the design. */
 import type { BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
 
 /** References to blobs that a crash releases. */
 export interface HeldBlobs {
@@ -53,6 +54,15 @@ export interface Statement extends LoanRequest {
   readonly last: BlobId | undefined;
 }
 
+export interface LentData {
+  readonly data: Uint8Array;
+  /** The present location. */
+  readonly hint: Uint8Array;
+}
+
+/** After a `partial` loss, too few shards are intact, but some ranges may be readable. */
+export type Loss = 'none' | 'partial' | 'total';
+
 /** What partitions ask each other. Every call may be repeated or arrive late. */
 export interface LoanService {
   origins(blobs: readonly BlobId[]): Promise<BlobOrigin[]>;
@@ -60,7 +70,15 @@ export interface LoanService {
   update(request: LoanRequest): Promise<BlobId[]>;
   statement(page: { readonly lender: number; readonly after: BlobId }): Promise<Statement>;
   isUndecided(nothing: undefined): Promise<boolean>;
-  read(range: { readonly blob: BlobId; readonly offset: number; readonly bytes: number }): Promise<Uint8Array>;
+  read(range: { readonly blob: BlobId; readonly offset: number; readonly bytes: number }): Promise<LentData>;
+  /** Returns the blobs of a borrower that the lender knows to be lost. */
+  lost(borrower: number): Promise<BlobId[]>;
+  /** Returns those of the blobs that are lost. Without a depth, only the index is read. */
+  examine(request: { readonly blobs: readonly BlobId[]; readonly depth: 'headers' | 'frames' | undefined }): Promise<BlobId[]>;
+  /** Decides whether data may be given up. @throws OperatingError EBUSY if it may still come back */
+  prove(blob: BlobId): Promise<Loss>;
+  /** Counts the called partition's extents in a blob. Only the lender names borrowers. */
+  uses(origin: { readonly lender: number; readonly blob: BlobId }): Promise<{ extents: number; borrowers: number[] }>;
 }
 
 export type LoanCall = <Name extends keyof LoanService>(
@@ -76,4 +94,8 @@ export interface LoanPeers {
   readonly partitions: () => readonly number[];
   /** Calls a partition's leader, which may be the caller. Except for data, an answer must come from a confirmed leader and be durable. */
   readonly call: LoanCall;
+  /** Reads from the stores of another partition. */
+  readonly readStores?: ((partition: number, location: Location, offset: number, out: Uint8Array) => Promise<void>) | undefined;
+  /** Implements `LoanService.prove` for a blob of this partition. That takes the state of the disks, which a namespace does not know. */
+  readonly proveLoss: (location: Location) => Promise<Loss>;
 }

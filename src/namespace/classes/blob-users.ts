@@ -10,7 +10,7 @@ import { compareKeys, keyAfter } from '../../index/kv/keys.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { parseExtentKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
-import { usesOf } from '../content/kept-blobs.js';
+import { ownUsesOf } from '../content/kept-blobs.js';
 import { CONVERT_BLOBS_MAX, CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
@@ -40,7 +40,7 @@ export function locationOf(metadataStore: MetadataStore, blob: BlobId): Promise<
 /** Returns 1 if the row is damaged. */
 export async function referencesTo(metadataStore: MetadataStore, blob: BlobId): Promise<number> {
   try {
-    return await usesOf(metadataStore.index, blob);
+    return await ownUsesOf(metadataStore, blob);
   } catch (error) {
     return metadataStore.skipDamaged(`the references of blob ${blob}`, error) ?? 1;
   }

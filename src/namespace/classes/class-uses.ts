@@ -3,7 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeLocationRow } from '../../index/schema/blob-rows.js';
+import { decodeLocationRow, BORROWED, decodeLoan, parseLoanKey } from '../../index/schema/blob-rows.js';
 import { classOf, decodeClassWalk, decodeConversion } from '../../index/schema/class-rows.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
 import { decodeUpload } from '../../index/schema/object-rows.js';
@@ -25,8 +25,13 @@ const USES: readonly (readonly [Table, string, (row: Row) => number | undefined]
   [TABLES.conversion, 'data is waiting to be converted to this class', (row) => decodeConversion(row).storageClass],
   [
     TABLES.blob,
-    'it holds data that awaits conversion, or that only snapshots have',
+    'it holds data that awaits conversion, or that only snapshots or other partitions have',
     ({ value }) => decodeLocation(decodeLocationRow(value)).storageClass,
+  ],
+  [
+    TABLES.borrowed,
+    'it holds borrowed data that awaits conversion, or that only snapshots have',
+    ({ key, value }) => (parseLoanKey(key)[0] === BORROWED.used ? decodeLoan(value).storageClass : undefined),
   ],
 ];
 

@@ -12,7 +12,7 @@ import type { BlobId } from '../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore, IndexView } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { referencesOf } from '../../index/schema/blob-rows.js';
+import { referencesOf, lentRange, parseLoanKey } from '../../index/schema/blob-rows.js';
 import { parseStagedBlobKey, referencesKey, stagedBlobKey, stagedBlobRange, writeBackKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber, encodeWriteBack } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
@@ -27,6 +27,18 @@ export const keptKey = (blob: BlobId): Buffer => stagedBlobKey(KEPT_WRITE_BACK, 
 /** Returns the number of references to a blob, without the one that keeps it for a backup. @throws DecodeError */
 export async function usesOf(index: Pick<IndexStore, 'get'>, blob: BlobId): Promise<number> {
   return referencesOf(await index.get(referencesKey(blob))) - Number((await index.get(keptKey(blob))) !== undefined);
+}
+
+/** Returns the partitions that have borrowed a blob. Each counts in `usesOf`. @throws DecodeError */
+export async function borrowersOf(index: Pick<IndexStore, 'scan'>, blob: BlobId): Promise<number[]> {
+  const borrowers: number[] = [];
+  for await (const rows of pages(index, lentRange(blob, CHANGE_STEP_ROWS))) borrowers.push(...rows.map(({ key }) => parseLoanKey(key)[1]));
+  return borrowers;
+}
+
+/** Returns the number of references that this partition's own extents and write-backs have to a blob. @throws DecodeError */
+export async function ownUsesOf({ index, features }: MetadataStore, blob: BlobId): Promise<number> {
+  return (await usesOf(index, blob)) - (features.has('loans') ? (await borrowersOf(index, blob)).length : 0);
 }
 
 export interface KeptBlobsOptions {

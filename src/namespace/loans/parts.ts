@@ -14,6 +14,7 @@ export interface LoanParts {
   readonly changes: { first(feature: 'loans', body: () => Promise<void>): Promise<void> };
   readonly clock: Clock;
   readonly log: Log;
+  readonly readOnly: boolean;
   readonly epoch: number;
   readonly newWriteBackId: () => number;
   /** @throws OperatingError EROFS */
@@ -51,6 +52,10 @@ export class Link {
     return this.#peers;
   }
 
+  get isConnected(): boolean {
+    return this.#peers !== undefined;
+  }
+
   get others(): number[] {
     const { partition, partitions } = this.peers;
     return partitions().filter((each) => each !== partition);
@@ -73,7 +78,12 @@ export class Link {
   }
 }
 
-/** Runs `work` for all partitions at once, so that one without a leader delays no other. @throws the first failure, once all have ended */
-export async function forEachPartition(partitions: Iterable<number>, work: (partition: number) => Promise<void>): Promise<void> {
-  for (const result of await allSettled([...partitions].map(work))) if (result.status === 'rejected') throw result.reason;
+/** Runs `work` for all partitions at once, so that one without a leader delays no other. */
+export function forEachPartition(partitions: Iterable<number>, work: (partition: number) => Promise<void>): Promise<void> {
+  return allEnded([...partitions].map(work));
+}
+
+/** @throws the first failure, once all have ended */
+export async function allEnded(work: readonly Promise<void>[]): Promise<void> {
+  for (const result of await allSettled(work)) if (result.status === 'rejected') throw result.reason;
 }

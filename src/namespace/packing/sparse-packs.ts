@@ -8,7 +8,7 @@ import type { BlobId } from '../../base/data/ids.js';
 import { contentBytesOf } from '../../base/data/location.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { usesOf } from '../content/kept-blobs.js';
+import { usesOf, ownUsesOf } from '../content/kept-blobs.js';
 import { PACK_EXTENTS_MAX, REPACK_BLOBS_MAX, REPACK_LIVE_SHARE } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
@@ -64,7 +64,11 @@ export class SparsePacks {
     if (extents > PACK_EXTENTS_MAX) return false;
     const { index, locations } = this.#metadataStore;
     const location = await locations.find(blob);
-    if (location === undefined || location.loan !== undefined || liveBytes >= contentBytesOf(location) * REPACK_LIVE_SHARE) return false;
-    return (await usesOf(index, blob)) === extents;
+    if (location === undefined || liveBytes >= contentBytesOf(location) * REPACK_LIVE_SHARE) return false;
+    if ((await ownUsesOf(this.#metadataStore, blob)) !== extents) return false;
+    if (location.loan === undefined && (await usesOf(index, blob)) === extents) return true;
+    // Only the number of the other partitions' extents is known, so they are assumed to be as long as these.
+    const elsewhere = (await locations.others?.usesOf(location)) ?? Infinity;
+    return liveBytes * (1 + elsewhere / extents) < contentBytesOf(location) * REPACK_LIVE_SHARE;
   }
 }

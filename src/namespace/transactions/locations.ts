@@ -39,9 +39,16 @@ export interface PendingBlob extends StoredBlob {
   readonly left?: readonly Location[];
 }
 
+/** What only the other partitions of a cluster can do for a blob that is lent or borrowed. */
+export interface OtherPartitions {
+  read(local: BlobId, loan: Loan, offset: number, out: Uint8Array): Promise<void>;
+  /** Counts their extents in the blob. Returns Infinity if they cannot be asked. */
+  usesOf(location: Location): Promise<number>;
+}
+
 export class Locations {
   /** `PoolLoans` installs this. */
-  readBorrowed: ((loan: Loan, offset: number, out: Uint8Array) => Promise<void>) | undefined;
+  others: OtherPartitions | undefined;
   readonly #index: IndexStore;
   readonly #cache = new LRUCache<BlobId, Location>({ max: LOCATION_CACHE_MAX });
   /** Incremented when a location changes or is removed, so that a read in flight does not cache an outdated row. */
@@ -77,7 +84,9 @@ export class Locations {
   /** Reads a range of a pinned blob, from `storage` unless the blob is borrowed. */
   read(storage: Pick<Storage, 'read'>, location: Location, offset: number, out: Uint8Array): Promise<void> {
     const { loan } = location;
-    return loan === undefined ? storage.read(location, offset, out) : must(this.readBorrowed, 'the namespace has loans')(loan, offset, out);
+    return loan === undefined
+      ? storage.read(location, offset, out)
+      : must(this.others, 'the namespace has loans').read(location.blob, loan, offset, out);
   }
 
   /** Records a stored blob whose row a later transaction will write. */

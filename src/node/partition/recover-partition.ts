@@ -21,7 +21,7 @@ import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { createSuperblock } from '../../disk/identity/superblock-file.js';
 import { objectOpener } from '../../disk/object/object-opener.js';
 import { relocate } from '../../durability/recover/relocate.js';
-import { finishRestore } from '../../durability/recover/restore.js';
+import { finishRestore, hasHadLoans } from '../../durability/recover/restore.js';
 import { pages } from '../../index/kv/pages.js';
 import { parseFreeKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { filesOfBlobs, type RecoveryReport } from '../../pool/offline/recover-pool.js';
@@ -92,7 +92,7 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
     progress: (done, total) => progress('Locating data', { done, total }),
   });
   const lostFiles = await filesOfBlobs(index, systemClock, located.lostBlobs);
-  await finishRestore(index, log.epoch);
+  await finishRestore(index, log.epoch, await hasHadLoans(diskSet));
   await external.checkpoint();
   await diskSet.changeMembership({ ...diskSet.membership, epoch: log.epoch, recovering: undefined }, () => external.confirm());
   return { ...located, lostFiles, buckets: pool.namespace.objects.buckets.all().map(({ name }) => name) };

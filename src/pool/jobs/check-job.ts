@@ -12,7 +12,7 @@ import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js'
 import type { MetadataReport } from '../../durability/metadata/report.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
+import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { namedFilesOfBlobs } from './blob-paths.js';
 import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
@@ -66,7 +66,7 @@ const PHASES: Readonly<Record<CheckPhase, string>> = {
 export interface CheckJobOptions {
   readonly index: IndexStore;
   readonly storage: Storage;
-  readonly metadataStore: MetadataStore;
+  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'loans'>;
   readonly diskSet: DiskSet;
   readonly metadata: Pick<MetadataAudit, 'run'>;
   readonly clock: Clock;
@@ -133,12 +133,14 @@ export class CheckJob {
 
   async #run(context: JobContext): Promise<CheckResult> {
     const { depth, repair: wantsRepair, says } = this.#checkOptions(context.options);
-    const { index, storage, metadataStore, diskSet, clock } = this.#options;
+    const { index, storage, namespace, diskSet, clock } = this.#options;
+    const { metadataStore, loans } = namespace;
     const { progress } = context;
     const { members } = diskSet.membership;
     const options: CheckOptions = {
       index,
       clock,
+      loans,
       disks: new Set(members.filter(({ role }) => role === 'data').map(({ number }) => number)),
       failedDisks: new Set(members.filter(({ state }) => state === 'failed').map(({ number }) => number)),
       ...(depth !== 'none' && { records: { storage, depth } }),

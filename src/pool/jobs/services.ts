@@ -183,6 +183,7 @@ export class Services {
     this.#collector.start();
     this.#options.namespace.space.reclaimer = async () =>
       (await this.#collector.reclaim()) || ((await this.renewal.releaseNow()) && this.#collector.reclaim());
+    this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
     this.#compactor.start();
     this.#options.metadata.start();
@@ -206,6 +207,10 @@ export class Services {
   /** Reports that a segment file has vanished from a disk. The affected blobs are not known yet. */
   fileGone(): void {
     // The disk may have been replaced by an older copy, which still holds records that were freed since.
+    this.#searchAgain();
+  }
+
+  #searchAgain(): void {
     this.#strandedPossible = true;
     this.#scope?.widen();
     this.#sweepWanted = true;
@@ -240,6 +245,8 @@ export class Services {
     const { failure, waitingBlobs } = this.#collector.status();
     const collection = waitingBlobs > 0 ? `freeing the space of ${plural(waitingBlobs, 'deleted blob')}` : 'collection of freed space';
     if (failure !== undefined) found.push({ service: collection, error: failure });
+    const { loans } = this.#options.namespace;
+    if (loans.failure !== undefined) found.push({ service: 'the settling of loans with other partitions', error: loans.failure });
     const { trouble } = this.#options.working;
     if (trouble !== undefined) found.push({ service: 'writing the working replica', error: trouble });
     if (this.#compactor.failure !== undefined) found.push({ service: 'compaction', error: this.#compactor.failure });

@@ -24,7 +24,7 @@ import type { Log } from '../../base/log.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../durability/recover/relocate.js';
-import { discardUnknown, finishRestore, isRestoring, restoreRows } from '../../durability/recover/restore.js';
+import { discardUnknown, finishRestore, isRestoring, restoreRows, hasHadLoans } from '../../durability/recover/restore.js';
 import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../durability/recover/backup-order.js';
 import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../index/export.js';
@@ -398,7 +398,7 @@ export class Recovery {
         progress: (done, total) => progress('Locating data', { done, total }),
       });
       const lostFiles = await filesOfBlobs(index, clock, found.lostBlobs);
-      await finishRestore(index, quorum.epoch);
+      await finishRestore(index, quorum.epoch, await hasHadLoans(diskSet));
       return { ...found, rows, lostFiles };
     } finally {
       await pool.close();

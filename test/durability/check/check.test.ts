@@ -473,7 +473,7 @@ for (const each of cases)
 
 t.test('every rule has a case', async (t) => {
   // snapshots.test.ts makes the same demand for the rules of snapshots.
-  const codes = Object.keys(RULES).filter((code) => !code.startsWith('snapshot-'));
+  const codes = Object.keys(RULES).filter((code) => !/^(snapshot|loan)-/.test(code));
   t.same(
     codes.filter((code) => !cases.some((each) => each.code === code || each.also?.includes(code as FindingCode))),
     [],

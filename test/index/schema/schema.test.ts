@@ -175,6 +175,9 @@ const rows: Record<string, [Buffer, Buffer]> = {
   replica: [replicas.replicaKey(9), replicas.encodeReplica(replica)],
   receivedState: [replicas.receivedKey(9, 310), replicas.encodeReceived(received)],
   binding: [replicas.bindingKey(300, 'now'), work.encodeNumber(301)],
+  borrowed: [blob.usedKey(2 ** 52 + 5), blob.encodeLoan({ lender: 2, blob: 17, storageClass: 3, layout: 'x', hint: Buffer.of(9) })],
+  borrowedId: [blob.borrowedIdKey(2, 17), work.encodeNumber(2 ** 52 + 5)],
+  lent: [blob.lentKey(17, 1), work.encodeNumber(0)],
   inodeWithWriter: [keys.inodeKey(300), encodeInode({ ...locked, writer: 'ann' })],
   ownerQuota: [ownerQuotaKey('user:ann'), encodeOwnerQuota({ ...quota, countFrom: 257, countEnd: 70_000 })],
 };

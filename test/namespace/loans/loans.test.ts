@@ -2,8 +2,14 @@
 import t from 'tap';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { checkRows } from '../check.js';
-import { codeOf, damageRow, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool, type Test } from '../fixture.js';
-import { connectLoans, readFile, settleLoans, shareFile } from './rig.js';
+import { codeOf, damageRow, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool, type Test, collect } from '../fixture.js';
+import { connectLoans, readFile, settleLoans, shareFile, inoOf } from './rig.js';
+import { must } from '../../../src/base/assert.js';
+import { systemClock } from '../../../src/base/async/clock.js';
+import { OperatingError } from '../../../src/base/errors.js';
+import { repair } from '../../../src/durability/check/check.js';
+import { ARCHIVE, convert, inSnapshot, setClass } from '../classes/fixture.js';
+import { lentKey } from '../../../src/index/schema/blob-rows.js';
 
 const DATA = pattern(150_000, 1);
 
@@ -17,7 +23,7 @@ async function cluster(test: Test): Promise<[Pool, Pool, Pool]> {
 
 const countRows = async ({ index }: Pool, table: string): Promise<number> => (await rowsByTable(index)).get(table)?.length ?? 0;
 
-void t.test('a file moves on and back without a copy or a chain of loans', async (t) => {
+t.test('a file moves on and back without a copy or a chain of loans', async (t) => {
   const pools = await cluster(t);
   for (const [from, to] of [
     [0, 1],
@@ -40,7 +46,7 @@ void t.test('a file moves on and back without a copy or a chain of loans', async
   t.equal(pools[0].storage.blobs.size, 0);
 });
 
-void t.test('a blob that is borrowed twice has one id, and is returned with its last reference', async (t) => {
+t.test('a blob that is borrowed twice has one id, and is returned with its last reference', async (t) => {
   const pools = await cluster(t);
   const [a, b] = pools;
   for (const name of ['f', 'g']) await shareFile(pools, 0, 1, 'f', name);
@@ -53,7 +59,7 @@ void t.test('a blob that is borrowed twice has one id, and is returned with its 
   t.equal(a.storage.blobs.size, 0);
 });
 
-void t.test('a blob whose row is lost does not block a move', async (t) => {
+t.test('a blob whose row is lost does not block a move', async (t) => {
   const pools = await cluster(t);
   const [a, b] = pools;
   const { key } = await damageRow(a.index, tableRange(TABLES.blob, 1));
@@ -63,3 +69,105 @@ void t.test('a blob whose row is lost does not block a move', async (t) => {
   t.equal(await codeOf(() => readFile(b, 'f')), 'EIO');
   t.equal(await codeOf(() => readFile(a, 'back')), 'EIO');
 });
+
+t.test('a snapshot and a read each keep a loan', async (t) => {
+  const pools = await cluster(t);
+  const [a, b] = pools;
+  await shareFile(pools, 0, 1, 'f');
+  const ino = await inoOf(b, 'f');
+  const { blob } = must((await b.namespace.placement(ino, 0)).blobs[0], 'a blob').location;
+  await b.namespace.snapshots.create('s');
+  for (const { namespace } of [a, b]) await namespace.unlink(ROOT, 'f');
+  await settleLoans(pools);
+  t.ok(DATA.equals(await inSnapshot(b, 's', ino)));
+  await b.namespace.pins.with(blob, async () => {
+    await b.namespace.snapshots.delete('s');
+    await settleLoans(pools);
+    t.equal(a.storage.blobs.size, 1);
+    t.ok(await b.namespace.metadataStore.locations.find(blob));
+  });
+  await settleLoans(pools);
+  t.equal(a.storage.blobs.size, 0);
+});
+
+t.test('a move converts nothing, and both sides can convert later', async (t) => {
+  const pools = await cluster(t);
+  const [a, b] = pools;
+  await b.namespace.classes.define({ ...ARCHIVE, name: 'OTHER' });
+  for (const pool of [a, b]) {
+    await pool.namespace.classes.define(ARCHIVE);
+    await setClass(pool, ROOT, 'ARCHIVE');
+    await convert(pool);
+  }
+  await shareFile(pools, 0, 1, 'f');
+  t.notOk(await b.namespace.classes.hasWork());
+  await setClass(a, ROOT, 'STANDARD');
+  t.match(await convert(a), { leftFiles: 0 });
+  await t.rejects(a.namespace.classes.remove('ARCHIVE'), /other partitions/);
+  await b.namespace.classes.define({ ...ARCHIVE, m: 2 });
+  t.match(await convert(b), { leftFiles: 0, blobs: 3 });
+  await settleLoans(pools);
+  await a.namespace.classes.remove('ARCHIVE');
+  for (const pool of [a, b]) t.ok(DATA.equals(await readFile(pool, 'f')));
+});
+
+t.test('a shared pack is repacked only when all partitions together use little of it', async (t) => {
+  const pools = await cluster(t);
+  const [a, b, c] = pools;
+  for (let at = 0; at < 12; at++) await writeFile(a.namespace, ROOT, `s${at}`, pattern(3000, at));
+  await a.namespace.packer.packAll();
+  for (let at = 0; at < 12; at++)
+    if (at % 3 > 0) {
+      await shareFile(pools, 0, at % 3, `s${at}`);
+      await a.namespace.unlink(ROOT, `s${at}`);
+    }
+  const repack = async (): Promise<number[]> => {
+    const counts: number[] = [];
+    for (const { namespace } of pools) counts.push((await namespace.packer.repackAll()).sparsePacks);
+    return counts;
+  };
+  t.same(await repack(), [0, 0, 0]);
+  for (let at = 3; at < 12; at++) await pools[at % 3]?.namespace.unlink(ROOT, `s${at}`);
+  t.same(await repack(), [1, 1, 1]);
+  await settleLoans(pools);
+  t.equal(a.storage.usedBytes, DATA.length + 3000);
+  t.same([await readFile(b, 's1'), await readFile(c, 's2')], [pattern(3000, 1), pattern(3000, 2)]);
+});
+
+t.test('a lender without a leader delays no other return', async (t) => {
+  const pools = await cluster(t);
+  await writeFile(pools[1].namespace, ROOT, 'g', DATA);
+  for (const [from, name] of [
+    [0, 'f'],
+    [1, 'g'],
+  ] as const) {
+    await shareFile(pools, from, 2, name);
+    for (const { namespace } of [pools[from], pools[2]]) await namespace.unlink(ROOT, name);
+  }
+  connectLoans(pools, (deliver, { to }) => (to === 0 ? Promise.reject(new OperatingError('ENOTCONN', 'no leader')) : deliver()));
+  t.equal(await codeOf(() => settleLoans(pools)), 'ENOTCONN');
+  await collect(pools[1]);
+  t.same(
+    pools.map(({ storage }) => storage.blobs.size),
+    [3, 0, 0],
+  );
+});
+
+for (const table of ['borrowed', 'borrowedId', 'lent'] as const)
+  for (const fault of ['damaged', 'missing'])
+    t.test(`a repair keeps the data if a row of the table ${table} is ${fault}`, async (t) => {
+      const pools = await cluster(t);
+      const [a, b] = pools;
+      await shareFile(pools, 0, 1, 'f');
+      await a.namespace.unlink(ROOT, 'f');
+      const { index, namespace } = table === 'lent' ? a : b;
+      const { key } = await damageRow(index, { ...tableRange(TABLES[table], 1), ...(table === 'lent' && { start: lentKey(1, 0) }) });
+      if (fault === 'missing') await index.transact((tx) => tx.delete(key));
+      const { before, after } = await repair({ index, clock: systemClock, metadataStore: namespace.metadataStore });
+      t.same([before.total > 0, after.findings], [true, []]);
+      await settleLoans(pools);
+      t.ok(DATA.equals(await readFile(b, 'f')));
+      await b.namespace.unlink(ROOT, 'f');
+      await settleLoans(pools);
+      t.equal(a.storage.blobs.size, 0);
+    });

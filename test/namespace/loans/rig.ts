@@ -2,13 +2,14 @@
 import { must } from '../../../src/base/assert.js';
 import { encodeExtent } from '../../../src/index/schema/extent-row.js';
 import { extentKey, extentRange } from '../../../src/index/schema/tables.js';
-import type { LoanCall } from '../../../src/namespace/api/loans.js';
+import type { LoanCall, LoanPeers } from '../../../src/namespace/api/loans.js';
 import { extentOfRow } from '../../../src/namespace/content/content.js';
 import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
 import { collect, contentOf, ROOT, writeFile, type Pool } from '../fixture.js';
 
 interface Partition {
   readonly namespace: PoolNamespace;
+  readonly peers?: Partial<LoanPeers>;
 }
 
 /** Carries a call. It may fail, or use `deliver` late or several times. */
@@ -16,7 +17,7 @@ export type Network = (deliver: () => Promise<unknown>, call: { from: number; to
 
 /** Each pool's index in the array is its partition. After replacing an element, call this again. Nothing runs in the background. */
 export function connectLoans(pools: readonly Partition[], network: Network = (deliver) => deliver()): void {
-  pools.forEach(({ namespace }, from) => {
+  pools.forEach(({ namespace, peers }, from) => {
     const call: LoanCall = (to, name, argument) => {
       const deliver = async (): Promise<unknown> => {
         const { loans, metadataStore } = must(pools[to], 'the partition exists').namespace;
@@ -26,7 +27,13 @@ export function connectLoans(pools: readonly Partition[], network: Network = (de
       };
       return network(deliver, { from, to, name }) as Promise<never>;
     };
-    namespace.loans.connect({ partition: from, partitions: () => [...pools.keys()], call });
+    namespace.loans.connect({
+      partition: from,
+      partitions: () => [...pools.keys()],
+      call,
+      proveLoss: () => Promise.resolve('none'),
+      ...peers,
+    });
   });
 }
 

@@ -44,13 +44,14 @@ function sizesOf(blobs: readonly BlobPlace[]): [fileBytes: number, storedBytes: 
   let [fileBytes, storedBytes] = [0, 0];
   for (const { file_bytes: bytes, content_bytes: content = 1, stored_bytes: stored = 1 } of blobs) {
     fileBytes += bytes;
-    storedBytes += (bytes * stored) / content;
+    storedBytes += content === 0 ? bytes : (bytes * stored) / content;
   }
   return [fileBytes, Math.round(storedBytes)];
 }
 
 /** Names the shards of a blob that a disk holds: D0, D1 … for data and P0, P1 … for parity. */
 function shardText({ shards, code }: BlobPlace, disk: number): string {
+  if (shards.length === 0) return '·';
   const { k } = parseCode(code);
   const here = shards.flatMap((each, i) => (each === disk ? [i < k ? `D${i}` : `P${i - k}`] : []));
   return here.length === 0 ? '·' : here.join(' ');
@@ -63,6 +64,7 @@ function print(output: Output, file: string, { blobs, disks, ...found }: Omit<Wh
   if (blobs.some(({ compressed }) => compressed)) parts.push(formatCompressed(...sizesOf(blobs)));
   const others = [...new Set(blobs.flatMap((each) => (each.class === found.class ? [] : (each.class ?? []))))].join(', ');
   if (found.class !== undefined) parts.push(`class ${found.class}${others === '' ? '' : `, with data still in ${others}`}`);
+  for (const lender of new Set(blobs.flatMap((each) => each.lender ?? []))) parts.push(`data stored by partition ${lender}`);
   if (found.inline_bytes > 0) parts.push(`${formatBytes(found.inline_bytes)} in the index itself, on every voter`);
   if (found.pending_bytes > 0) parts.push(`${formatBytes(found.pending_bytes)} not committed yet`);
   output.line(`${output.colours.bold(file)}: ${parts.join('; ')}`);
