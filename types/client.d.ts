@@ -1858,6 +1858,8 @@ export interface Operations {
         content_bytes?: number;
         /** Without parity. */
         stored_bytes?: number;
+        /** The other partition that stores the blob. The list of shards is then empty. */
+        lender?: number;
         shards: ReadonlyArray<number | null>;
       }>;
       disks: ReadonlyArray<{

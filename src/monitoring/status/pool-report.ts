@@ -120,7 +120,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   });
   const warnings = await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data'));
   const remarks = [...notes(options, emptied, keptUnknown), ...(await secretNotes(pool, examined, warnings.length > 0))];
-  const loanRemarks = await loanNotes(pool, lost);
+  remarks.push(...(await loanNotes(pool, lost)));
   const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
   return {
     pool: name,
@@ -130,13 +130,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     problems,
     disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
     warnings,
-    messages: [
-      ...problems.map(({ message }) => message),
-      ...copyNotes(copies),
-      ...targetNotes(options.targets),
-      ...remarks,
-      ...loanRemarks,
-    ],
+    messages: [...problems.map(({ message }) => message), ...copyNotes(copies), ...targetNotes(options.targets), ...remarks],
     code: formatCode(pool.namespace.classes.defined.get()),
     ...classes.status,
     mountpoint: mountpoint ?? null,

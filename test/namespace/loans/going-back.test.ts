@@ -132,7 +132,7 @@ for (const before of ['the blob', 'the loan'])
     await pair.write();
     const written = await rowsOf(lender);
     await pair.move();
-    await pair.moveShards();
+    if (before === 'the blob') await pair.moveShards();
     await pair.goBack(lender, before === 'the blob' ? empty : written);
     await discardUnknown(lender.index);
     if (before === 'the loan') await lender.remove('f');
