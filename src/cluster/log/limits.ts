@@ -81,3 +81,5 @@ export const ROLLBACK_CHECK_MS = 2000;
 export const EPOCH_ENDS_MAX = 32;
 /** If only etcd's root user may compact, etcd should compact its history by itself. Health reports it once that has not happened for this long. */
 export const UNCOMPACTED_MS_MAX = 3_600_000;
+/** How often a scrub turns to the replacements of a store's runs. Without increments each new run replaces all, so it might never end. */
+export const AUDIT_ROUNDS_MAX = 8;

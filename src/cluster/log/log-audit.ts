@@ -8,7 +8,7 @@ import { readManifest, readPart, withStore } from './checkpoint-objects.js';
 import { hasRun, incompleteError, isComplete, keptRuns, positionOf, readCheckpoint } from './checkpoint-record.js';
 import type { Checkpointer, CheckpointerOptions } from './checkpointer.js';
 import { decodeBatch, logPoint, readLog, type Run } from './layout.js';
-import { MERGE_RUNS } from './limits.js';
+import { AUDIT_ROUNDS_MAX } from './limits.js';
 
 async function verifyLog(options: CheckpointerOptions, pause: Pause): Promise<string | undefined> {
   const end = (await readLog(options)).head.point.position;
@@ -47,24 +47,27 @@ async function verifyCopy(options: CheckpointerOptions, { name, parts }: Run, ad
     return undefined;
   } catch (thrown) {
     if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'EBADMSG')) throw thrown;
-    const isInUse = hasRun(keptRuns(await readCheckpoint(options)), { name });
-    return isInUse ? `checkpoint ${name}: ${asOperatingError(thrown).message}` : undefined;
+    return `checkpoint ${name}: ${asOperatingError(thrown).message}`;
   }
 }
 
-/** Verifies a store's runs up to a position, including those that replace them meanwhile. */
+/**
+ * Verifies a store's runs up to a position. If one is deleted before it was read, its replacement is verified instead.
+ * @throws OperatingError EAGAIN if that keeps happening (I8)
+ */
 async function verifyCopies(options: CheckpointerOptions, end: number, address: string, pause: Pause): Promise<string | undefined> {
-  for (const verified: Run[] = []; ;) {
+  const verified: Run[] = [];
+  for (let round = 0; round < AUDIT_ROUNDS_MAX; round++) {
     const runs = keptRuns(await readCheckpoint(options));
     const left = runs.filter((run) => run.stores.includes(address) && (run.from?.position ?? 0) < end && !hasRun(verified, run));
-    // Without increments, each new run replaces all, and a slow scrub would never end.
-    if (left.length === 0 || verified.length > runs.length + MERGE_RUNS) return undefined;
     for (const run of left) {
       const damage = await verifyCopy(options, run, address, pause);
-      if (damage !== undefined) return damage;
-      verified.push(run);
+      if (damage === undefined) verified.push(run);
+      else if (hasRun(keptRuns(await readCheckpoint(options)), run)) return damage;
     }
+    if (left.every((run) => hasRun(verified, run))) return undefined;
   }
+  throw new OperatingError('EAGAIN', 'its checkpoints were replaced faster than they could be read');
 }
 
 async function verifyShared(options: CheckpointerOptions, witness: number, pause: Pause): Promise<AuditedPart[]> {

@@ -93,6 +93,23 @@ async function applyRuns(options: RestoreOptions, runs: readonly Run[], trimmed:
   options.log('info', `${what} checkpoint ${last.name}`, { position: last.point.position, rows });
 }
 
+/**
+ * Tells without etcd whether an increment's history passes through a replica's point. An epoch has one leader, so it does if the increment
+ * ends in the replica's epoch. In an earlier epoch, the replica may have entries that were never durable.
+ * @param forked two histories may have used the same epoch
+ */
+export function continuesReplica({ from, point: end }: Run, point: LogPoint, forked: boolean): boolean {
+  const { epoch, position } = reachedBy(point);
+  if (from === undefined || position < from.position || position >= end.position) return false;
+  if (position === from.position && point.epoch > 0) return from.chain === storedPoint(point).chain;
+  return !forked && epoch === (position === from.position ? from : end).epoch;
+}
+
+/** The first of the runs must continue the replica, which is at `point`. @throws OperatingError as `readRun` */
+export async function applyIncrements(options: RestoreOptions, runs: readonly Run[], point: LogPoint): Promise<void> {
+  for (const [at, run] of runs.entries()) await applyRun(options, run, runs[at - 1]?.point ?? reachedBy(point));
+}
+
 /** Afterwards the log in etcd continues the replica, unless it was trimmed meanwhile. @throws OperatingError as `readRun` */
 export async function restore(options: RestoreOptions, state: LogState, checkpoint: Checkpoint): Promise<void> {
   const { replica, log } = options;

@@ -36,13 +36,16 @@ export interface Chain extends Pick<Run, 'name' | 'point' | 'seconds'> {
   readonly runs: readonly Run[];
 }
 
-/** Returns the shortest chain that ends with each run, if there is one. The most advanced comes first. */
-export function chainsOf(runs: readonly Run[]): Chain[] {
+/**
+ * Returns the shortest chain that ends with each run, if there is one. The most advanced comes first.
+ * @param isFirst tells which runs may begin a chain
+ */
+export function chainsOf(runs: readonly Run[], isFirst = ({ from }: Run): boolean => from === undefined): Chain[] {
   const chains: Chain[] = [];
   const shortest = new Map<string, readonly Run[]>();
   for (const run of runs.toSorted((a, b) => a.point.position - b.point.position)) {
     const { name, from, point, seconds } = run;
-    const before = from === undefined ? [] : shortest.get(from.chain);
+    const before = isFirst(run) ? [] : from && shortest.get(from.chain);
     if (before === undefined) continue;
     const chain = [...before, run];
     chains.push({ name, point, seconds, runs: chain });

@@ -4,10 +4,10 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { catchUp } from '../../cluster/log/catch-up.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { compareStored, logPoint, type Run, type StoredPoint } from '../../cluster/log/layout.js';
-import type { RestorableReplica } from '../../cluster/log/restore.js';
+import { applyIncrements, continuesReplica, type RestorableReplica } from '../../cluster/log/restore.js';
 import type { SeenPoint } from '../../cluster/log/rollback-check.js';
 import { chainsOf, type Chain } from '../../cluster/log/run-chains.js';
-import { verifyRun } from '../../cluster/log/run-rows.js';
+import { verifyRun, type RunAccess } from '../../cluster/log/run-rows.js';
 import { compareAdvance, originPoint } from '../../quorum/api/point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { RecoveryOptions } from '../../pool/offline/recover-pool.js';
@@ -81,12 +81,20 @@ export async function chooseSource(options: PartitionRecovery, log: RolledBackLo
   return { ...source, forked: log?.forked === true, missed: latest !== undefined && rank(latest, source.point) > 0 ? latest : undefined };
 }
 
+function accessOf({ found, keys, connect }: PartitionRecovery): RunAccess {
+  return { poolId: found.definition.poolId, connect, ciphers: ciphersOf(keys), clock: systemClock };
+}
+
 /** Reads the runs of the best chain. Without one that is damaged, it looks for the best chain again. */
-async function bestIntactChain({ found, keys, connect }: PartitionRecovery, rank: Ranking, damaged: string[]): Promise<Chain | undefined> {
-  const access = { poolId: found.definition.poolId, connect, ciphers: ciphersOf(keys), clock: systemClock };
-  const [usable, verified] = [new Set(found.runs), new Set<Run>()];
+async function bestIntactChain(
+  options: PartitionRecovery,
+  rank: Ranking,
+  damaged: string[],
+  chains: (runs: Run[]) => Chain[] = chainsOf,
+): Promise<Chain | undefined> {
+  const [usable, verified] = [new Set(options.found.runs), new Set<Run>()];
   for (;;) {
-    const [best] = chainsOf([...usable]).sort((a, b) => rank(logPoint(b.point), logPoint(a.point)));
+    const [best] = chains([...usable]).sort((a, b) => rank(logPoint(b.point), logPoint(a.point)));
     const run = best?.runs.find((each) => !verified.has(each));
     if (run === undefined) {
       const stray = [...usable].find(({ point }) => best === undefined || rank(logPoint(point), logPoint(best.point)) > 0);
@@ -94,7 +102,7 @@ async function bestIntactChain({ found, keys, connect }: PartitionRecovery, rank
       return best;
     }
     try {
-      await verifyRun(access, run);
+      await verifyRun(accessOf(options), run);
       verified.add(run);
     } catch (thrown) {
       damaged.push(asOperatingError(thrown).message);
@@ -132,6 +140,7 @@ async function newerReplica(
   try {
     const replica = await openPartitionReplica({ ...options, definition }, () => undefined);
     try {
+      await advanceReplica(options, replica, than, log);
       const usesLog = log !== undefined && [than, replica.point ?? originPoint].every((other) => rank(log.head, other) > 0);
       const kind = usesLog && (await applyLog(options, replica, damaged)) ? 'etcd' : 'replica';
       const { point } = replica;
@@ -145,6 +154,25 @@ async function newerReplica(
   } finally {
     await lock.close();
   }
+}
+
+/** The replica can stand in for runs that are lost. This applies the intact increments after it, if they lead further than `than`. */
+async function advanceReplica(
+  options: PartitionRecovery,
+  replica: RestorableReplica,
+  than: LogPoint,
+  log: RolledBackLog | undefined,
+): Promise<void> {
+  const [{ point }, { found }, rank] = [replica, options, rankingFor(log)];
+  if (point === undefined) return;
+  const isFirst = (run: Run): boolean => continuesReplica(run, point, log?.forked === true);
+  // A replica with a part of an increment is consistent again only at the end of that one, which may be any that fits.
+  const isPartial = point.epoch === 0;
+  if (isPartial && found.missing.length > found.membership.m) return;
+  const least = isPartial ? Math.max(...found.runs.filter(isFirst).map((run) => run.point.position)) : 0;
+  const isUseful = ({ point: end }: Chain): boolean => end.position >= least && rank(logPoint(end), than) > 0;
+  const chain = await bestIntactChain(options, rank, [], (runs) => chainsOf(runs, isFirst).filter(isUseful));
+  if (chain !== undefined) await applyIncrements({ ...accessOf(options), replica, log: options.log }, chain.runs, point);
 }
 
 /** Brings the replica up to the head of the log in etcd, and returns whether that succeeded. */

@@ -5,14 +5,16 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
+import { OperatingError } from '../../../src/base/errors.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { listRuns, readManifest, runName } from '../../../src/cluster/log/checkpoint-objects.js';
 import { isComplete, withRun } from '../../../src/cluster/log/checkpoint-record.js';
 import { writeRun } from '../../../src/cluster/log/checkpoint-writer.js';
 import { logPoint, type LogState, type Run, type StoredPoint } from '../../../src/cluster/log/layout.js';
-import { restore } from '../../../src/cluster/log/restore.js';
+import { continuesReplica, restore } from '../../../src/cluster/log/restore.js';
 import { chainsOf, dueMerges } from '../../../src/cluster/log/run-chains.js';
 import { mergedContent, type RunContent } from '../../../src/cluster/log/run-rows.js';
+import { RunStores, type RunStoresOptions } from '../../../src/cluster/log/run-stores.js';
 import { MemoryStores } from '../../disk/object/memory-store.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
 
@@ -157,4 +159,31 @@ t.test('the runs in the golden file are read', async (t) => {
   const manifests = await Promise.all((await listRuns(client)).map((name) => readManifest(client, name)));
   const [chain] = chainsOf(manifests.map((manifest) => ({ ...manifest, stores: [golden.address], logBytes: 0, durationMs: 0 })));
   t.same(await restored(chain?.runs ?? []), { changed: 'new', empty: '', kept: 'old' });
+});
+
+t.test('only an increment that has passed through a replica continues it', async (t) => {
+  const [plain, spanning] = [described(10, 20), described(20, 40, { point: at(40, 2) })];
+  const fitting = (point: StoredPoint, forked = false): number[] =>
+    [plain, spanning].flatMap((run, index) => (continuesReplica(run, logPoint(point), forked) ? [index] : []));
+  t.same(
+    [at(9), at(10), at(15), at(20), at(30), at(30, 2), at(40, 2)].map((point) => fitting(point)),
+    [[], [0], [0], [1], [], [1], []],
+  );
+  t.same([fitting(at(10), true), fitting(at(15), true), fitting({ ...at(10), chain: '0'.repeat(32) })], [[0], [], []]);
+});
+
+t.test('a store that returns keeps its old runs until the new one has all its copies', async (t) => {
+  const members = [{ number: 1, role: 'data', directory: store.address }];
+  const disks = { membership: { ...membership, members }, disk: () => ({}) } as unknown as RunStoresOptions['disks'];
+  const keeps = async (holders: string[], incomplete?: OperatingError): Promise<boolean> => {
+    const { name } = await write(undefined, 1, {});
+    const runStores = new RunStores({ ...access, disks, log: () => undefined }, { epoch: 2, missingStores: [] });
+    runStores.incomplete = incomplete;
+    runStores.recorded([described(undefined, 2, { stores: holders })], 0);
+    await runStores.close();
+    return store.keys(`checkpoints/${name}`).length > 0;
+  };
+  t.ok(await keeps(['s3://2']));
+  t.notOk(await keeps(['s3://2', 's3://3']));
+  t.notOk(await keeps(['s3://2'], new OperatingError('ENOSPC', 'the store is full')), 'unless it needs the room');
 });

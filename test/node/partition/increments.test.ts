@@ -143,3 +143,50 @@ t.test('increments continue while a merge hangs, and a recovery stops before a d
   const next = await partition.lead('b');
   t.same([String(await getObject(next, 'early-39')), await getObject(next, 'later-0')], ['early-39', undefined]);
 });
+
+t.test('a recovery applies increments to an old replica although an earlier run is lost', { skip }, async (t) => {
+  const partition = await TestPartition.create(t, etcd);
+  const pool = await leadWithIncrements(partition);
+  await putObject(pool, 'followed', Buffer.from('followed'));
+  await pool.index.durable();
+  const follower = await partition.follow('new');
+  await until('the follower has the log', () => follower.caughtUp).finally(() => follower.stop());
+  await putEach(pool, 'later', 3);
+  await pool.close();
+  const { runs } = await partition.checkpoint();
+  const increments = runs.slice(1).map(({ name }) => name);
+  for (const store of partition.stores.all.values())
+    for (const key of store.keys('checkpoints/')) if (!increments.some((name) => key.includes(name))) store.objects.delete(key);
+  await partition.kv.transact([], [{ delete: 'a', end: 'z' }]);
+  const plans = await plan(partition);
+  t.match(plans, [{ source: { kind: 'replica', point: { position: runs.at(-1)?.point.position } } }]);
+  await recoverCluster(plans);
+  const next = await partition.lead('b');
+  for (const key of ['first-0', 'followed', 'later-2']) t.equal(String(await getObject(next, key)), key);
+  t.match(await runJob(next, 'check'), CLEAN);
+});
+
+t.test('a store is not called verified if its runs are replaced before they are read', { skip }, async (t) => {
+  const partition = await TestPartition.create(t, etcd);
+  const { log } = await partition.lead('a');
+  const store = partition.store(1);
+  await log.external?.checkpoint();
+  store.fault = ({ kind, key }) =>
+    kind === 'read' && key.startsWith('checkpoints/') ? log.external?.checkpoint().then(() => store.objects.delete(key)) : undefined;
+  const parts = await log.audit({ repair: false, logs: true, pause: () => Promise.resolve() });
+  t.same(
+    [1, 2].map((number) => parts.find(({ disk }) => disk === number)?.state),
+    ['unverified', 'verified'],
+  );
+});
+
+t.test('runs that cannot get their copies take turns', long, async (t) => {
+  const partition = await TestPartition.create(t, etcd, { zones: ['a', 'a', 'b', 'b', 'c', 'c'] });
+  const pool = await leadWithIncrements(partition);
+  for (const number of [3, 4, 5, 6])
+    partition.store(number).fault = ({ kind, key }) => (kind === 'create' && key.startsWith('checkpoints/') ? 'ENOSPC' : undefined);
+  await putEach(pool, 'key', 2);
+  const names = (await partition.checkpoint()).runs.slice(-2).map(({ name }) => name);
+  await until('each was copied again', async () => (await partition.checkpoint()).runs.every(({ name }) => !names.includes(name)));
+  t.match(pool.log.external?.trouble?.message, /has not taken its copy/);
+});

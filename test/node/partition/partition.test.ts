@@ -106,7 +106,10 @@ t.test('a full log refuses changes while checkpoints fail, and resumes', long, a
   };
   await t.rejects(fill(), { code: 'ENOSPC' });
   t.ok((await partition.state()).head.logBytes < 400_000);
-  t.match(await status(pool), { health: 'failing', problems: [{ message: /log in etcd is full/ }], troubles: [{ code: 'ENOSPC' }] });
+  const { health, problems, troubles } = await status(pool);
+  t.equal(health, 'failing');
+  t.ok(problems.some(({ message }) => message.includes('log in etcd is full')));
+  t.ok(troubles.some(({ code, message }) => code === 'ENOSPC' && message.includes('a checkpoint needs')));
   for (const number of [1, 2, 3]) partition.store(number).fault = () => undefined;
   await until('the log is writable', () => pool.log.writable);
   await putDurably(pool, 'later', large);
