@@ -24,3 +24,7 @@ export const ETCD_REREAD_MS = 500;
 export const ETCD_FULL_MS = 10_000;
 /** The replicas of a node move to others once it has been away for this long. Even a large server reboots in less. */
 export const NODE_GONE_MS = 15 * 60_000;
+/** A node whose disk was full gets no replica for this long, because the room may come only from the replicas that it has given up. */
+export const FULL_NODE_REST_MS = 60 * 60_000;
+/** After the loss of etcd, an operator is expected to join all nodes again within this time. */
+export const REJOIN_SECONDS = 24 * 3600;

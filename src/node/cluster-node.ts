@@ -53,6 +53,7 @@ import { Replica } from './replica.js';
 import { RouterService } from './router-service.js';
 import { Standby } from './standby.js';
 import { changeStores, type AskLeader } from './store-requests.js';
+import { SystemDisk } from './system-disk.js';
 import { RECORDS_SERVICE } from './whole/node-records.js';
 import { WholeClusterService } from './whole/whole-cluster.js';
 
@@ -243,6 +244,8 @@ export class ClusterNode {
   async #takeRoles(kv: KeyValueStore, view: WatchedCluster, version: string): Promise<void> {
     const { cluster, keys, log } = this.#options;
     const self = cluster.node.name;
+    const disk = new SystemDisk(this.#options.folders.state);
+    this.#closers.push(repeatEvery(systemClock, MEMBER_CHECK_MS, () => disk.check()));
     const presence = new Presence({
       kv,
       name: self,
@@ -254,6 +257,7 @@ export class ClusterNode {
         endpoint: this.endpoint ?? null,
         upToDate: this.#roles.flatMap((role, partition) => (role.upToDate ? [partition] : [])),
         replicas: this.#roles.flatMap((role, partition) => (role.hasReplica ? [partition] : [])),
+        ...(disk.full && { full: true }),
         ...(view.halted && { halted: this.#growth !== undefined && this.#roles.every(({ halted }) => halted) }),
       }),
       log,
@@ -266,8 +270,8 @@ export class ClusterNode {
     const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
     this.#closers.push(() => standby.close());
     this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
-    const mayStandIn = (): boolean => this.#roles.filter((role) => role.loadsAsStandIn).length < STAND_IN_LOADS_MAX;
-    const round = (): Promise<void> => this.#openPartitions({ self, kv, view, presence, standby, mayStandIn, log });
+    const mayStandIn = (): boolean => !disk.full && this.#roles.filter((role) => role.loadsAsStandIn).length < STAND_IN_LOADS_MAX;
+    const round = (): Promise<void> => this.#openPartitions({ self, kv, view, presence, standby, disk, mayStandIn, log });
     const opening = round();
     this.#closers.push(() => opening.catch(ignoreFailure).then(() => this.#growth?.stop()));
     await opening;

@@ -124,12 +124,12 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
 }
 
 /** Removes a cluster's definitions and replicas from this machine. Its logs stay, because each node has audit records of its own. */
-export async function forgetCluster(folders: Folders, cluster: string): Promise<void> {
+export async function forgetCluster(folders: Folders, cluster: string, keepsReplicas: boolean): Promise<void> {
   await withStoppedNode(folders, cluster, async () => {
     // The definition of partition 0 goes last, so that an interrupted command can be repeated.
     for (const pool of (await definedPools(folders)).toReversed()) {
       if ((await findDefinition(folders, pool).catch(ignoreFailure))?.cluster?.name !== cluster) continue;
-      await rm(poolPaths(folders, pool).working, { recursive: true, force: true });
+      if (!keepsReplicas) await rm(poolPaths(folders, pool).working, { recursive: true, force: true });
       await rm(definitionPath(folders, pool));
     }
   });

@@ -47,6 +47,7 @@ export interface RoleOptions {
   readonly presence: Pick<Presence, 'session'>;
   readonly replica: Replica;
   readonly standby: Pick<Standby, 'take'>;
+  readonly disk: { readonly full: boolean };
   /** The node has the capacity to load a replica in place of its holders. */
   readonly mayStandIn: () => boolean;
   readonly log: Log;
@@ -86,7 +87,7 @@ export class PartitionRole {
 
   /** The node leads the partition or could take it over at once, and is willing to. */
   get upToDate(): boolean {
-    if (this.#stopping || this.#isRelieved) return false;
+    if (this.#stopping || this.#isRelieved || this.#options.disk.full) return false;
     return this.#leads || (this.#options.replica.caughtUp && this.#hasRested(this.#restMs));
   }
 
@@ -264,7 +265,7 @@ export class PartitionRole {
       }
       published ||= (await session.publish(partition, revision, daemon.pid).then(() => true, ignoreFailure)) ?? false;
       const planned = planLeaders(view.registry)[partition] ?? self;
-      const isAnnounced = isUpToDate(view.registry, self, partition) || this.#isRelieved;
+      const isAnnounced = isUpToDate(view.registry, self, partition) || this.#isRelieved || this.#options.disk.full;
       unwantedMs = planned === self || !isAnnounced ? 0 : unwantedMs + STEP_MS;
       // The next leader could not take the partition, because a full etcd refuses that as it has refused the announcement.
       if (!published) unwantedMs = 0;

@@ -5,10 +5,11 @@
 import type { AnyRequest } from '../admin/api/operation.js';
 import type { ControlClient } from '../admin/socket/control-client.js';
 import { OperatingError } from '../base/errors.js';
+import { checkNodesKnow } from '../cluster/registry/node-features.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import { isStoreAddress } from '../disk/identity/disk-opener.js';
-import { normaliseStoreAddress, storesOverlap } from '../disk/s3/address.js';
+import { normaliseStoreAddress, parseStoreAddress, storesOverlap } from '../disk/s3/address.js';
 import type { DiskReport } from '../monitoring/api/status-report.js';
 import { notAStore } from '../pool/members/store-disks.js';
 import { partitionAddress, siblingAddress } from './partition/create-partition.js';
@@ -40,6 +41,9 @@ export async function changeStores(request: AnyRequest, view: WatchedCluster, as
   const { partitions } = view;
   if (typeof request.directory === 'string' && !isStoreAddress(request.directory)) throw notAStore(request.directory);
   const added = typeof request.directory === 'string' ? normaliseStoreAddress(request.directory) : undefined;
+  // A release without this feature does not know the option either, and would reject the list of stores.
+  if (added !== undefined && parseStoreAddress(added).timeoutMs !== undefined)
+    checkNodesKnow(view.registry, 'incremental-checkpoints', 'the option "timeout" of a store');
   const old = typeof request.disk === 'string' ? findStore(await storesOf(ask, 0), request.disk) : undefined;
   const apply = (partition: number, disk: DiskReport | undefined): Promise<unknown> =>
     ask(partition, (leader) =>

@@ -21,7 +21,7 @@ export function clusterExists(name: string): OperatingError {
 /** Publishes a cluster whose partitions exist. Nodes can join from then on. @throws OperatingError EEXIST */
 export async function createConfig(
   kv: KeyValueStore,
-  wanted: Pick<ClusterConfig, 'name' | 'partitions' | 'leaseSeconds' | 'encrypted'>,
+  wanted: Pick<ClusterConfig, 'name' | 'partitions' | 'leaseSeconds' | 'encrypted' | 'nodesLostSeconds'>,
   random: Random,
 ): Promise<void> {
   const config: ClusterConfig = { version: CONFIG_VERSION, ...wanted, secret: newSecret(random) };

@@ -4,6 +4,7 @@ import { refuse } from '../../base/errors.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { NODES_PREFIX } from '../api/keys.js';
+import { REJOIN_SECONDS } from '../limits.js';
 import { decodeRecord, encodeRecord, nodeSchema } from './records.js';
 import type { Registry } from './registry.js';
 
@@ -15,6 +16,12 @@ export function nodesWithout({ nodes, alive }: Registry, feature: OptionalFeatur
   return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
     .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
     .map(([name]) => name);
+}
+
+/** Returns whether a partition may gain a feature that nobody has asked for. That also waits for the nodes that etcd has forgotten. */
+export function allNodesKnow(registry: Registry, feature: OptionalFeature, nowSeconds: number): boolean {
+  const { nodesLostSeconds = -Infinity } = registry.config;
+  return Math.abs(nowSeconds - nodesLostSeconds) >= REJOIN_SECONDS && nodesWithout(registry, feature).length === 0;
 }
 
 /**

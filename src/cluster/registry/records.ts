@@ -20,6 +20,8 @@ export const configSchema = v.looseObject({
   partitions: integer(1, PARTITIONS_MAX),
   leaseSeconds: integer(LEASE_SECONDS.min, LEASE_SECONDS.max),
   encrypted: v.boolean(),
+  /** When a recovery found no list of nodes, in a cluster that may have had older ones. It is in seconds since 1970. */
+  nodesLostSeconds: v.optional(integer(0)),
   /** The key with which nodes authenticate each other. */
   secret: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
 });
@@ -43,6 +45,8 @@ export const aliveSchema = v.object({
   upToDate: v.array(integer(0)),
   /** The partitions of which it has a replica, or is loading one. Release 0.2.0 follows all of them, and lacks this field. */
   replicas: v.optional(v.array(integer(0))),
+  /** The disk of its replicas is full or read-only. */
+  full: v.optional(v.boolean()),
   /** After a rollback of etcd: the stores have everything that the node's replicas hold. */
   halted: v.optional(v.boolean()),
   /** The optional features that the node's release has. Release 0.2.0 names none. */

@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { PLACEMENT_KEY, ROLLBACK_KEY } from '../api/keys.js';
-import { NODE_GONE_MS } from '../limits.js';
+import { FULL_NODE_REST_MS, NODE_GONE_MS } from '../limits.js';
 import { encodeRecord } from './records.js';
 import type { Registry } from './registry.js';
 import { planReplicas, runningNodes } from './replica-plan.js';
@@ -14,6 +14,7 @@ export function placingNode(registry: Registry): string | undefined {
 
 export class ReplicaPlacer {
   #awaySinceMs = new Map<string, number>();
+  readonly #lastFullMs = new Map<string, number>();
   #last: Registry | undefined;
 
   constructor(
@@ -32,9 +33,11 @@ export class ReplicaPlacer {
     const nowMs = this.clock.monotonicMs();
     const away = [...nodes.keys()].filter((name) => !alive.has(name));
     this.#awaySinceMs = new Map(away.map((name) => [name, this.#awaySinceMs.get(name) ?? nowMs]));
+    for (const [name, { full }] of alive) if (full === true) this.#lastFullMs.set(name, nowMs);
+    for (const [name, lastMs] of this.#lastFullMs) if (nowMs - lastMs >= FULL_NODE_REST_MS) this.#lastFullMs.delete(name);
     if (placingNode(registry) !== this.self) return;
     const gone = [...this.#awaySinceMs].flatMap(([name, sinceMs]) => (nowMs - sinceMs >= NODE_GONE_MS ? [name] : []));
-    const holders = planReplicas(registry, new Set(gone));
+    const holders = planReplicas(registry, new Set([...gone, ...this.#lastFullMs.keys()]));
     if (JSON.stringify(holders) === JSON.stringify(placement.holders)) return;
     const conditions = [
       { key: PLACEMENT_KEY, modRevision: placement.revision },

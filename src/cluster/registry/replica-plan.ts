@@ -62,7 +62,7 @@ class ReplicaPlanner {
     private readonly gone: ReadonlySet<string>,
   ) {
     this.#plan = partitionsOf(registry.config).map((partition) => holdersOf(registry, partition));
-    this.#running = runningNodes(registry);
+    this.#running = runningNodes(registry).filter((name) => !gone.has(name));
     for (const name of this.#plan.flat()) this.#count(name, 1);
   }
 
@@ -135,7 +135,7 @@ class ReplicaPlanner {
 /**
  * Returns the holders of each partition. A replica moves only to the node that the operator prefers, away from a node that is gone, into a
  * further zone, or to a node that has at least two replicas fewer.
- * @param gone the nodes that have not been running for a long time
+ * @param gone the nodes that have not been running for a long time, or have no room
  */
 export function planReplicas(registry: Registry, gone: ReadonlySet<string>): string[][] {
   return new ReplicaPlanner(registry, gone).run();

@@ -57,12 +57,14 @@ export async function readEtcdReports(kv: KeyValueStore): Promise<EtcdReport[]> 
   }));
 }
 
-function problemsOf({ rollback }: Registry, etcd: readonly EtcdReport[]): string[] {
+function problemsOf({ rollback, alive }: Registry, etcd: readonly EtcdReport[]): string[] {
   const alarms = [...new Set(etcd.flatMap((member) => member.alarms))].map((alarm) =>
     alarm === 'NOSPACE'
       ? `etcd has used up its quota (NOSPACE), so nothing can be changed and no leader can be elected. ${FULL_HINT}`
       : `etcd has raised the alarm ${alarm}. See "etcdctl alarm list".`,
   );
+  for (const [name, { full }] of alive)
+    if (full === true) alarms.push(`The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`);
   return rollback === undefined ? alarms : [rollbackProblem(rollback), ...alarms];
 }
 

@@ -1,7 +1,7 @@
 /** What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, and the targets. */
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Templates } from '../../cluster/partitions/new-partition.js';
-import type { StoredSettings } from '../../config/settings.js';
+import { defaultSettings, type StoredSettings } from '../../config/settings.js';
 import type { TargetRow } from '../../index/schema/outbox-rows.js';
 import type { OwnerId } from '../../index/schema/owner-quota-row.js';
 import { settingsRevisionKey } from '../../index/schema/pool-rows.js';
@@ -27,7 +27,8 @@ async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool)
   const quotas = [...namespace.metadataStore.ownerQuotas.rows];
   const { defined } = namespace.classes;
   return {
-    settings: settingsStore.stored,
+    // A new pool would delete idle uploads, which a cluster from an earlier release keeps.
+    settings: { uploadExpiryDays: defaultSettings.uploadExpiryDays, ...settingsStore.stored },
     groups: new Map(diskSet.membership.members.map(({ number }) => [number, defined.groupOf(number)])),
     classes: defined.areUsed ? defined.all() : [],
     quotas: new Map(quotas.map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, { bytesMax, inodesMax }])),

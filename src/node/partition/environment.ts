@@ -1,5 +1,6 @@
 /** The environment in which a partition's leader opens its pool: the log and the witness are in etcd, and all disks are fenced stores. */
 import { must } from '../../base/assert.js';
+import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { timeoutFactor } from '../../cluster/api/etcd-settings.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
@@ -8,7 +9,7 @@ import { fencedStores, responsiveStores } from '../../cluster/log/guarded-stores
 import { HighWaterMarks } from '../../cluster/log/high-water-marks.js';
 import { LOGS_BYTES_MAX } from '../../cluster/log/limits.js';
 import type { RestorableReplica } from '../../cluster/log/restore.js';
-import { checkNodesKnow, nodesWithout } from '../../cluster/registry/node-features.js';
+import { allNodesKnow, checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
 import { dataPlaces } from '../../config/pool-definition.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
@@ -45,7 +46,7 @@ function featuresOfNodes(kv: PartitionOnNode['kv']): NodeFeatures {
   return {
     know: async (feature) => {
       const registry = await findRegistry(kv);
-      return registry === undefined || nodesWithout(registry, feature).length === 0;
+      return registry === undefined || allNodesKnow(registry, feature, systemClock.now().seconds);
     },
     check: async (feature) => {
       const registry = await findRegistry(kv);

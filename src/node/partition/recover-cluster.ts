@@ -119,7 +119,7 @@ async function examineLog(
 }
 
 /**
- * Finds and verifies the newest index of each partition. It changes nothing, except that this machine's replicas may catch up with etcd.
+ * Finds and verifies the newest index of each partition. It changes nothing, except that this machine's replicas may catch up.
  * @throws OperatingError EALREADY if etcd has the cluster and was not rolled back; the errors of `surveyPartition` and `chooseSource`
  */
 export async function planClusterRecovery(options: ClusterRecoveryOptions): Promise<PartitionPlan[]> {
@@ -185,11 +185,10 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
   const shadowed: { bucket: string; partition: number }[] = [];
   for (const [partition, { recovery, source }] of plans.entries()) {
     progress(`Restoring partition ${partition}…`);
-    const recovered = await recoverPartition(recovery, source);
+    const { isEmpty, ...recovered } = await recoverPartition(recovery, source);
     partitions.push(recovered);
     // The index of an added partition may be from before it had copied the definitions of partition 0.
-    if (partition >= found.place.partitions && recovered.buckets.length === 0)
-      await write([{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
+    if (partition >= found.place.partitions && isEmpty) await write([{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
     for (const bucket of recovered.buckets) {
       const key = map.keyOf(bucket);
       if (key === undefined) continue;
@@ -198,6 +197,8 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
       if (!succeeded) shadowed.push({ bucket, partition });
     }
   }
-  await createConfig(kv, { name, partitions: plans.length, leaseSeconds, encrypted: keys !== undefined }, systemRandom);
+  const wasUpgraded = found.superblocks.some(({ features }) => features?.includes('incremental-checkpoints'));
+  const nodesLostSeconds = first.rolledBack || wasUpgraded ? undefined : systemClock.now().seconds;
+  await createConfig(kv, { name, partitions: plans.length, leaseSeconds, encrypted: keys !== undefined, nodesLostSeconds }, systemRandom);
   return { partitions, shadowed };
 }

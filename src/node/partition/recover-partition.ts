@@ -37,6 +37,11 @@ export interface RecoveredPartition extends Omit<RecoveryReport, 'rows' | 'setAs
   readonly buckets: readonly string[];
 }
 
+interface Outcome extends RecoveredPartition {
+  /** It has no bucket, and nothing but the root directory. */
+  readonly isEmpty: boolean;
+}
+
 /** Writes the partition's witness and the head of its log, as if a leader had trimmed the whole log. */
 async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source: IndexSource): Promise<void> {
   const { superblocks, membership: before } = found;
@@ -80,7 +85,7 @@ async function keepVacatedPlaces({ index }: Pool): Promise<void> {
     });
 }
 
-async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): Promise<RecoveredPartition> {
+async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): Promise<Outcome> {
   const { index, storage, diskSet, log } = pool;
   const external = must(log.external, 'the log is on etcd');
   await keepVacatedPlaces(pool);
@@ -95,11 +100,13 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
   await finishRestore(index, log.epoch, await hasHadLoans(diskSet));
   await external.checkpoint();
   await diskSet.changeMembership({ ...diskSet.membership, epoch: log.epoch, recovering: undefined }, () => external.confirm());
-  return { ...located, lostFiles, buckets: pool.namespace.objects.buckets.all().map(({ name }) => name) };
+  const buckets = pool.namespace.objects.buckets.all().map(({ name }) => name);
+  const isEmpty = buckets.length === 0 && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
+  return { ...located, lostFiles, buckets, isEmpty };
 }
 
 /** The cluster must have no configuration in etcd. */
-export async function recoverPartition(options: PartitionRecovery, source: IndexSource): Promise<RecoveredPartition> {
+export async function recoverPartition(options: PartitionRecovery, source: IndexSource): Promise<Outcome> {
   const { found, log, progress } = options;
   const { definition } = found;
   await seedEtcd(options, source);

@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
-import { NODE_GONE_MS } from '../../../src/cluster/limits.js';
+import { FULL_NODE_REST_MS, NODE_GONE_MS } from '../../../src/cluster/limits.js';
 import { planLeaders } from '../../../src/cluster/registry/leader-plan.js';
 import type { Registry } from '../../../src/cluster/registry/registry.js';
 import { ReplicaPlacer } from '../../../src/cluster/registry/replica-placer.js';
@@ -17,6 +17,7 @@ interface Situation {
   readonly zones?: string;
   readonly away?: string;
   readonly gone?: string;
+  readonly full?: string;
   readonly behind?: string;
   /** These run release 0.2.0. */
   readonly older?: string;
@@ -29,7 +30,11 @@ function registryOf(situation: Situation): Registry {
   const { nodes, holders, zones = '', away = '', gone = '', behind = '', older = '', leaders = [], preferred } = situation;
   const alive = (name: string): object => {
     const held = [...holders.keys()].filter((partition) => holders[partition]?.includes(name));
-    return { upToDate: behind.includes(name) ? [] : held, replicas: older.includes(name) ? undefined : held };
+    return {
+      upToDate: behind.includes(name) ? [] : held,
+      replicas: older.includes(name) ? undefined : held,
+      full: situation.full === name,
+    };
   };
   return {
     config: { partitions: holders.length },
@@ -124,4 +129,23 @@ t.test('a node is replaced once it has been away for long, without a break', asy
   t.same(written, []);
   await later('c');
   t.same(written, ['{"holders":[["a","b","d"]]}']);
+});
+
+t.test('a node with a full disk is replaced, and gets no replica for a time after that has made room', async (t) => {
+  let [nowMs, holders] = [0, ['abc', 'abc', 'abd']];
+  const transact: KeyValueStore['transact'] = async (_, [operation]) => {
+    if (operation !== undefined && 'put' in operation)
+      holders = (JSON.parse(Buffer.from(operation.value).toString()) as { holders: string[][] }).holders.map((each) => each.join(''));
+    return { succeeded: true, revision: 2, values: [] };
+  };
+  const placer = new ReplicaPlacer({ transact }, { monotonicMs: () => nowMs }, 'a');
+  for (const [full, holds] of [
+    ['c', false],
+    ['', false],
+    ['', true],
+  ] as const) {
+    await placer.update(registryOf({ nodes: 'abcd', holders, full }));
+    t.equal(holders.join().includes('c'), holds);
+    nowMs += FULL_NODE_REST_MS / 2;
+  }
 });

@@ -11,10 +11,11 @@ import { readRegistry } from '../../../src/cluster/registry/registry.js';
 import { OPTIONAL_FEATURES } from '../../../src/disk/identity/features.js';
 import { addPartition, type AddedPartition } from '../../../src/node/growth/add-partition.js';
 import { planClusterRecovery, recoverCluster } from '../../../src/node/partition/recover-cluster.js';
+import { recoverPartition } from '../../../src/node/partition/recover-partition.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { intercepted, storeAddress, TestPartition } from '../../support/cluster/partition.js';
 import type { Teardown } from '../../support/pool.js';
-import { byTier } from '../../support/tier.js';
+import { byTier, longOnly } from '../../support/tier.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : (undefined as never);
@@ -25,7 +26,7 @@ async function clusterOfOne(t: Teardown) {
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 60, encrypted: true }, systemRandom);
   const recovery = { name, log, connect: stores.connect, progress: () => undefined, unlock: async () => keys };
   return {
-    ...{ kv, stores, empty: await etcd.connect(`${name}-empty`) },
+    ...{ first, kv, stores, empty: await etcd.connect(`${name}-empty`) },
     add: (more: Partial<AddedPartition> = {}) => addPartition({ kv, partition: 1, clusterKeys: keys, connect: stores.connect, ...more }),
     count: async () => (await readRegistry(kv)).config.partitions,
     plan: (into = kv) => planClusterRecovery({ ...recovery, kv: into, folders: first.folders('new'), disks: [storeAddress('disk-3')] }),
@@ -75,3 +76,18 @@ t.test('it can be repeated after a crash at any write, and a recovery finds only
     t.same([await count(), (await plan(empty)).length], [2, 2]);
   }
 });
+
+t.test(
+  'a recovery does not take a partition with files for a new one, which would replace its settings',
+  { skip: skip || longOnly },
+  async (t) => {
+    for (const hasFiles of [false, true]) {
+      const { first, empty, plan } = await clusterOfOne(t);
+      const pool = await first.lead('a');
+      if (hasFiles) await pool.namespace.mkdir(1, 'files', 0o755, { uid: 0, gid: 0, pid: 1 });
+      await pool.log.external?.checkpoint();
+      await pool.close();
+      for (const { recovery, source } of await plan(empty)) t.equal((await recoverPartition(recovery, source)).isEmpty, !hasFiles);
+    }
+  },
+);

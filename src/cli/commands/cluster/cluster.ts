@@ -417,13 +417,13 @@ async function removeSelf(context: Context, target: Target, force: boolean): Pro
   const { folders, output } = context;
   const { node } = must(target.own, 'this machine is a node');
   await refuseNodeMounts(folders, target.name);
+  let whyKept: string | undefined;
   try {
-    await withEtcd(target, async (kv) => {
+    whyKept = await withEtcd(target, async (kv) => {
       const registry = await readRegistry(kv);
-      if (!force) refuseHalted(registry);
       await stopNode(context, target.name);
       if (registry.nodes.get(node.name)?.id === node.id) await removeNode(kv, registry, node.name, systemRandom);
-      if (!force) await awaitSuccessors(output, kv, registry, node.name);
+      return force ? undefined : awaitSuccessors(output, kv, registry, node.name);
     });
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
@@ -432,18 +432,15 @@ async function removeSelf(context: Context, target: Target, force: boolean): Pro
     await stopNode(context, target.name);
   }
   await beginAction(context, target.name, 'cluster-leave', { node: node.name })('ok');
-  await (await import('../../../node/membership.js')).forgetCluster(folders, target.name);
+  await (await import('../../../node/membership.js')).forgetCluster(folders, target.name, whyKept !== undefined);
+  if (whyKept !== undefined) output.warning(`this machine's replicas stay in ${folders.state}, because ${whyKept}. Delete them later.`);
 }
 
-function refuseHalted({ rollback }: Registry): void {
-  if (rollback !== undefined) refuse('EBUSY', "the cluster is halted, and its recovery may need this machine's replicas");
-}
-
-/** Waits for the running nodes that take over the replicas of a node that has left. */
-async function awaitSuccessors(output: Output, kv: KeyValueStore, before: Registry, node: string): Promise<void> {
+/** Waits for the running nodes that take over the replicas of a node that has left. Returns the reason if those are still needed. */
+async function awaitSuccessors(output: Output, kv: KeyValueStore, before: Registry, node: string): Promise<string | undefined> {
   for (const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS; systemClock.monotonicMs() < endMs; await systemClock.sleep(POLL_MS)) {
     const now = await readRegistry(kv);
-    refuseHalted(now);
+    if (now.rollback !== undefined) return 'the cluster is halted, and its recovery may need them';
     // A command that is repeated no longer knows which holders are new.
     const isNew = (name: string, partition: number): boolean => !before.nodes.has(node) || !holdersOf(before, partition).includes(name);
     const waiting = partitionsOf(now.config).filter(
@@ -451,10 +448,10 @@ async function awaitSuccessors(output: Output, kv: KeyValueStore, before: Regist
         (now.placement.holders[partition]?.includes(node) === true && !now.nodes.has(node) && placingNode(now) !== undefined) ||
         holdersOf(now, partition).some((name) => isNew(name, partition) && now.alive.has(name) && !isUpToDate(now, name, partition)),
     );
-    if (waiting.length === 0) return;
+    if (waiting.length === 0) return undefined;
     output.progress('Leaving', { state: `other nodes are loading ${plural(waiting.length, 'partition')}` });
   }
-  refuse('ETIMEDOUT', 'the node has left, but keeps its replicas because their successors have not caught up yet');
+  return 'their successors have not caught up yet';
 }
 
 async function stopNode({ folders }: Context, name: string): Promise<void> {
