@@ -1,0 +1,142 @@
+/**
+ * Tests that clusters of release 0.2.0 open intact. Commit 89bcf40b wrote `golden/clusters-0.2.0.tar.xz`: a snapshot of the etcd of two
+ * clusters, the objects of their stores, and the keys and ids that clients were given. Of their two nodes, one was stopped and the leader
+ * was killed, so the last changes are only in etcd. Never regenerate the file with a later version.
+ */
+import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
+import { lstat, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PutObjectCommand, S3, type GetObjectCommandInput } from '@aws-sdk/client-s3';
+import t, { type Test } from 'tap';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
+import { BUCKET, killAllIn, TestStore } from '../../disk/s3/test-store.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { leaveNothing } from '../../support/janitor.js';
+import { until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+import type { Credentials } from '../../support/s3-pool.js';
+
+/** The superblocks name this address, so the test needs a network of its own. */
+const STORE_ADDRESS = '127.0.0.1:9100';
+const S3_ADDRESS = '127.0.0.1:9001';
+const LIMIT_MS = 200_000;
+
+interface OldBucket {
+  readonly Bucket: string;
+  readonly pool: string;
+  readonly UploadId: string;
+  /** The versions of `report`: one under retention, one under a legal hold, and one that follows the delete marker. */
+  readonly versions: readonly string[];
+  readonly marker: string;
+}
+
+interface Answers {
+  readonly admin: Credentials;
+  readonly alice: Credentials;
+  readonly buckets: readonly OldBucket[];
+}
+
+const filled = (what: string, bucket: string, bytes = 150_000): string => Buffer.alloc(bytes, `${what} in ${bucket}\n`).toString();
+const read = async (s3: S3, input: GetObjectCommandInput): Promise<unknown> => (await s3.getObject(input)).Body?.transformToString();
+
+function clientOf(t: Test, credentials: Credentials): S3 {
+  const settings = { region: 'us-east-1', forcePathStyle: true, requestChecksumCalculation: 'WHEN_REQUIRED' } as const;
+  const client = new S3({ ...settings, endpoint: `http://${S3_ADDRESS}`, credentials });
+  t.teardown(() => client.destroy());
+  return client;
+}
+
+async function unpack(t: Test): Promise<{ root: string; etcd: TestEtcd }> {
+  await run('ip', ['link', 'set', 'lo', 'up']);
+  const root = await mkdtemp(join(tmpdir(), 'ostraka-released-'));
+  leaveNothing(root);
+  t.teardown(() => rm(root, { recursive: true, force: true, maxRetries: 5 }));
+  await run('tar', ['-xJf', join(packageRoot, 'test/golden/clusters-0.2.0.tar.xz'), '-C', root]);
+  const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t, { listen: STORE_ADDRESS })]);
+  await etcd.restore(join(root, 'etcd.db'));
+  await store.withClient(async (client) => {
+    for (const Key of await readdir(join(root, 'store'), { recursive: true })) {
+      const path = join(root, 'store', Key);
+      if ((await lstat(path)).isFile()) await client.send(new PutObjectCommand({ Bucket: BUCKET, Key, Body: await readFile(path) }));
+    }
+  });
+  return { root, etcd };
+}
+
+async function expectOldObjects(t: Test, admin: S3, alice: S3, { Bucket, versions, marker }: OldBucket): Promise<void> {
+  const report = { Bucket, Key: 'report' };
+  const { Versions = [], DeleteMarkers = [] } = await admin.listObjectVersions({ Bucket, Prefix: 'report' });
+  t.same([...DeleteMarkers, ...Versions].map(({ VersionId }) => VersionId).reverse(), [...versions, marker]);
+  for (const [at, VersionId] of versions.entries())
+    t.ok((await read(admin, { ...report, VersionId })) === filled(`version ${at + 1}`, Bucket));
+  for (const VersionId of versions.slice(0, 2)) await t.rejects(admin.deleteObject({ ...report, VersionId }), { name: 'AccessDenied' });
+  const small = { Bucket, Key: 'a/small' };
+  t.match(await admin.headObject(small), { ContentType: 'text/plain', Metadata: { colour: 'blue' } });
+  t.same((await admin.getObjectTagging(small)).TagSet, [{ Key: 'kind', Value: 'test' }]);
+  t.equal(await read(alice, small), filled('small', Bucket, 100), "the bucket's policy lets a user read");
+  await t.rejects(alice.deleteObject(small), { name: 'AccessDenied' });
+}
+
+/** Returns the content of the object. */
+async function finishUpload(s3: S3, { Bucket, UploadId }: OldBucket): Promise<string> {
+  const [upload, Body] = [{ Bucket, Key: 'unfinished', UploadId }, filled('part 1', Bucket, 5 * 2 ** 20)];
+  await s3.uploadPart({ ...upload, PartNumber: 1, Body });
+  const Parts = (await s3.listParts(upload)).Parts?.map(({ PartNumber, ETag }) => ({ PartNumber, ETag }));
+  await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } });
+  return Body + filled('part 2', Bucket);
+}
+
+async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Promise<void> {
+  const { buckets, ...keys } = JSON.parse(await readFile(join(root, `${name}.json`), 'utf8')) as Answers;
+  const [admin, alice, node] = [clientOf(t, keys.admin), clientOf(t, keys.alice), new LoopbackNode(join(root, name), 'node1')];
+  t.teardown(() => killAllIn(node.folder));
+  const key = name === 'encrypted' ? ['--key-file', join(root, 'key')] : [];
+  const start = async (): Promise<void> => {
+    await rm(node.folder, { recursive: true, force: true });
+    await mkdir(node.folder, { recursive: true });
+    const addresses = ['--advertise', 'https://127.0.0.1:9401', '--listen', S3_ADDRESS, '--node', node.name];
+    await node.ostraka(['cluster', 'join', name, ...etcd.arguments, ...addresses, ...key]);
+    await until('all partitions are served', async () => (await admin.listBuckets()).Buckets?.length === 2, LIMIT_MS);
+  };
+  await start();
+  const written = new Map<string, string>();
+  for (const bucket of buckets) {
+    await expectOldObjects(t, admin, alice, bucket);
+    await t.rejects(read(admin, { Bucket: bucket.Bucket, Key: 'deleted' }), { name: 'NoSuchKey' });
+    written.set(bucket.Bucket, await finishUpload(admin, bucket));
+  }
+  const kv = await etcd.connect(name);
+  t.notOk((await readCheckpoint({ kv, partition: 0 })).incremental, 'the other node could still return');
+  const newAddress = `s3://${BUCKET}/${name}/d?endpoint=http://${STORE_ADDRESS}&profile=store1&timeout=30s`;
+  for (const line of [`quota set ${name} --uid 1234 --bytes 1G`, `cluster partition add ${name}`, `disk add ${name} ${newAddress}`])
+    t.match((await node.ostraka([...line.split(' '), ...key], true)).stderr, /earlier release.*node2 \(stopped\)/, line);
+
+  await node.ostraka(['cluster', 'leave', name, '--node', 'node2']);
+  for (const [partition, { Bucket, pool }] of buckets.entries()) {
+    await node.ostraka(['snapshot', 'restore', pool, 'monday', `/${Bucket}/deleted`]);
+    const increments = async (): Promise<boolean> => {
+      await admin.putObject({ Bucket, Key: 'new', Body: 'new' });
+      return (await readCheckpoint({ kv, partition })).incremental;
+    };
+    await until('increments have begun', increments, LIMIT_MS, 500);
+  }
+  await node.ostraka(['cluster', 'partition', 'add', name, ...key]);
+  t.match((await node.ostraka(['settings', `${name}.2`, 'upload-expiry'])).stdout, /\boff\b/, 'uploads last as in partition 0');
+  await node.ostraka(['stop', name]);
+  await start();
+  for (const bucket of buckets) {
+    const { Bucket, pool } = bucket;
+    await expectOldObjects(t, admin, alice, bucket);
+    for (const [Key, content] of Object.entries({ deleted: filled('deleted', Bucket), unfinished: written.get(Bucket), new: 'new' }))
+      t.ok((await read(admin, { Bucket, Key })) === content, Key);
+    t.match(await node.json('check', pool, '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+  }
+}
+
+t.test('the clusters of release 0.2.0 open and go on', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 900_000 }, async (t) => {
+  const { root, etcd } = await unpack(t);
+  for (const name of ['plain', 'encrypted']) await t.test(name, (t) => upgrade(t, root, etcd, name));
+});
