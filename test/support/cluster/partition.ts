@@ -40,6 +40,8 @@ export async function until(what: string, holds: () => boolean | Promise<boolean
 }
 
 export interface TestPartitionOptions {
+  /** The name of the cluster. The default is a random one. */
+  readonly name?: string;
   readonly encrypted?: boolean;
   /** One store is created for each. The default is a, b and c. */
   readonly zones?: readonly string[];
@@ -70,7 +72,7 @@ export class TestPartition {
 
   /** Several partitions may share `etcd`, because each belongs to a cluster of its own. */
   static async create(t: Teardown, etcd: TestEtcd, options: TestPartitionOptions = {}): Promise<TestPartition> {
-    const name = `c${newUuid(systemRandom).slice(0, 8)}`;
+    const { name = `c${newUuid(systemRandom).slice(0, 8)}` } = options;
     const kv = await etcd.connect(name);
     const made = new TestPartition(etcd, kv, name, await mkdtemp(join(tmpdir(), 'ostraka-partition-')), options);
     leaveNothing(made.root);
