@@ -28,3 +28,9 @@ export const NODE_GONE_MS = 15 * 60_000;
 export const FULL_NODE_REST_MS = 60 * 60_000;
 /** After the loss of etcd, an operator is expected to join all nodes again within this time. */
 export const REJOIN_SECONDS = 24 * 3600;
+/** A process that uses a further etcd reads the list of its members this often. */
+export const LOG_ETCDS_REREAD_MS = 5000;
+/** A leader whose log is in a further etcd checks this often that the first one has not gone back in time. */
+export const STAMP_CHECK_MS = 2000;
+/** Such a leader asks the first etcd about the accounts at least this often. A change waits twice as long if a further etcd is down. */
+export const ACCOUNTS_TRUST_MS = 1500;

@@ -17,11 +17,12 @@ import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { partitionName } from '../cluster/api/partition-name.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
-import { fencedLeadership } from '../cluster/etcd/fenced-leadership.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { LOGS_BYTES_MAX } from '../cluster/log/limits.js';
 import { Peers } from '../cluster/peers/peers.js';
+import { partitionsSharing } from '../cluster/registry/log-etcds.js';
 import { resign } from '../cluster/registry/node-session.js';
+import { openLeadership } from '../cluster/registry/split-leadership.js';
 import { watchCluster } from '../cluster/registry/watch-cluster.js';
 import { partitionFolders, serviceSocket } from '../config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../config/folders.js';
@@ -90,7 +91,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   };
   process.on('disconnect', () => void orphaned());
   if (!process.connected) await orphaned();
-  const leadership = fencedLeadership({ kv, partition, revision, clock: systemClock });
+  const leadership = await openLeadership({ kv, partition, revision, clock: systemClock });
   void leadership.lost.then(({ message }) => die(log, message, EXIT_FAILED));
   const lock = await takeLocalLock(folders, pool, 'replica');
   await learnDescriptorLimit();
@@ -105,7 +106,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const keys = partitionKeys(clusterKeys, partition);
   const workingFailed = (): never => die(log, 'the working replica of the index has failed', EXIT_FAILED);
   const whenFull = new FullEtcd();
-  const logBytesMax = LOGS_BYTES_MAX / view.partitions;
+  const logBytesMax = (): number => LOGS_BYTES_MAX / partitionsSharing(view.registry, partition);
   const environment = await partitionEnvironment({ folders, definition, kv, leadership, keys, log, workingFailed, whenFull, logBytesMax });
   const socketOf = (service: string): string => serviceSocket(folders, pool, service);
   const front = new PartitionFront({

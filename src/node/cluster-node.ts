@@ -307,7 +307,9 @@ export class ClusterNode {
 
   async #openControl(kv: KeyValueStore, partition: number): Promise<void> {
     const { folders, cluster, log } = this.#options;
-    const definition = await updateDefinition(folders, kv, cluster, partition);
+    // A further etcd that is down or empty must not keep the node from serving the other partitions.
+    const known = (await kv.logEtcds?.of(partition)) && (await findDefinition(folders, this.#poolOf(partition)));
+    const definition = known?.cluster?.name === cluster.name ? known : await updateDefinition(folders, kv, cluster, partition);
     const paths = poolPaths(folders, definition.name);
     await writePid(folders, definition.name);
     const control = await ControlServer.open(paths.socket, operations, (call) => this.#handle(partition, call));

@@ -3,12 +3,10 @@ import { rm } from 'node:fs/promises';
 import { systemRandom } from '../base/async/clock.js';
 import { KEY_BYTES, PoolKeys } from '../base/crypto/pool-keys.js';
 import { newUuid } from '../base/data/ids.js';
-import { ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
+import { ignoreFailure, OperatingError } from '../base/errors.js';
 import type { EtcdSettings } from '../cluster/api/etcd-settings.js';
-import { COMPACTION_HINT, type KeyValueStore } from '../cluster/api/key-value.js';
-import { TRIAL_KEY } from '../cluster/api/keys.js';
+import type { KeyValueStore } from '../cluster/api/key-value.js';
 import { partitionName } from '../cluster/api/partition-name.js';
-import { REQUEST_BYTES_MAX } from '../cluster/log/limits.js';
 import { clusterExists, createConfig, registerNode } from '../cluster/registry/changes.js';
 import type { NodeRecord } from '../cluster/registry/records.js';
 import { findRegistry, partitionsOf, readRegistry } from '../cluster/registry/registry.js';
@@ -17,16 +15,11 @@ import { poolPaths, type Folders } from '../config/folders.js';
 import { checkPoolName, definedPools, definitionPath, findDefinition } from '../config/pool-definition.js';
 import { OPTIONAL_FEATURES } from '../disk/identity/features.js';
 import { tryStores } from '../pool/members/store-disks.js';
+import { checkEtcdVersion, tryEtcd } from './growth/etcd-trial.js';
 import { abandonPartition, createPartition } from './partition/create-partition.js';
 import { takeLocalLock } from './partition/local-lock.js';
 import { readPartition } from './partition/read-partition.js';
 import { checkSamePool, updateDefinition } from './definitions.js';
-
-const ETCD_VERSION_MIN = { major: 3, minor: 4 } as const;
-/** The lease removes the trial's key if the command is interrupted. */
-const TRIAL_LEASE_SECONDS = 60;
-/** The most operations that a node puts into one transaction. */
-const TRIAL_OPERATIONS = 100;
 
 type PartitionOptions = Parameters<typeof createPartition>[0];
 
@@ -34,36 +27,6 @@ export interface NewCluster extends Pick<PartitionOptions, 'name' | 'partitions'
   /** Present for an encrypted cluster. It is called once etcd has answered, because it may ask for a passphrase. */
   readonly secrets: (() => Promise<NonNullable<PartitionOptions['secrets']>>) | undefined;
   readonly progress: (partition: number) => void;
-}
-
-/** @throws OperatingError ENOTSUP if a member of etcd is too old */
-async function checkEtcdVersion(kv: KeyValueStore): Promise<void> {
-  for (const { url, version } of await kv.endpoints()) {
-    const [major = Infinity, minor = Infinity] = version?.split('.').map(Number) ?? [];
-    if (major < ETCD_VERSION_MIN.major || (major === ETCD_VERSION_MIN.major && minor < ETCD_VERSION_MIN.minor))
-      throw new OperatingError('ENOTSUP', `etcd at ${url} has version ${version ?? ''}, and a cluster needs 3.4 or newer`);
-  }
-}
-
-/** Tries what a node will ask of etcd, and returns warnings. @throws OperatingError if a cluster could not work with this etcd */
-async function tryEtcd(kv: KeyValueStore): Promise<string[]> {
-  await checkEtcdVersion(kv);
-  const lease = await kv.grantLease(TRIAL_LEASE_SECONDS);
-  try {
-    const deletions = Array.from({ length: TRIAL_OPERATIONS }, (_, number) => ({ delete: `${TRIAL_KEY}/${number}` }));
-    await kv.transact([], deletions);
-    await kv.transact([], [{ put: TRIAL_KEY, value: new Uint8Array(REQUEST_BYTES_MAX), lease }]);
-  } finally {
-    await lease.revoke().catch(ignoreFailure);
-  }
-  try {
-    // The first revision has no history, so this tests only the permission.
-    await kv.compact(1);
-    return [];
-  } catch (thrown) {
-    if (!isErrno(thrown, 'EACCES')) throw thrown;
-    return [`this etcd lets only its root role compact the history, which would otherwise fill its quota. ${COMPACTION_HINT}`];
-  }
 }
 
 /**

@@ -4,6 +4,7 @@ import { text, flag, count, about, texts, type Infer } from '../../base/data/sch
 
 export const etcdReportSchema = v.object({
   url: text,
+  label: v.optional(about('Only a member of a further etcd has it.', text)),
   online: flag,
   error: v.nullable(text),
   version: v.nullable(text),
@@ -43,6 +44,7 @@ export const partitionReportSchema = v.object({
   ready: about('False while the leader is starting.', flag),
   pid: about("The process id of the partition's daemon, on the leader's machine.", v.nullable(count)),
   preferred: about('The node that `ostraka cluster move` chose.', v.nullable(text)),
+  log_etcd: v.optional(about("The label of the further etcd that holds the partition's log, if one does.", text)),
   holders: about("The nodes that have or should have a replica of the partition's index.", v.array(holderReportSchema)),
 });
 export type PartitionReport = Infer<typeof partitionReportSchema>;

@@ -1,4 +1,5 @@
 /** What a cluster needs of etcd. `../etcd/` implements it, and the simulation has a model of it. Keys are relative to the cluster's prefix. */
+import type { Awaitable } from '../../base/async/awaitable.js';
 
 export interface StoredValue {
   readonly key: string;
@@ -60,6 +61,8 @@ export const COMPACTION_HINT = "Start etcd with --auto-compaction-retention=5m, 
  * ENOTCONN or ENOSPC a transaction may or may not have taken effect. Reads work while the quota is used up.
  */
 export interface KeyValueStore {
+  /** The client of a whole cluster has this. It sends each transaction to the etcd that holds its keys, which must all be in one. */
+  readonly logEtcds?: LogEtcds | undefined;
   /** Runs the operations atomically if all conditions hold. It is linearizable, also if it only reads. */
   transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome>;
   /**
@@ -75,6 +78,23 @@ export interface KeyValueStore {
   /** Asks each endpoint for its state. It never rejects. */
   endpoints(): Promise<EndpointStatus[]>;
   close(): void;
+}
+
+/** A further etcd, which holds the logs of some partitions. */
+export interface LogEtcdRecord {
+  readonly name: string;
+  readonly endpoints: readonly string[];
+  /** They may include one that is not published yet. The etcd of a published partition never changes. */
+  readonly partitions: readonly number[];
+}
+
+export interface LogEtcds {
+  /** Returns the further etcd that holds a partition's log, or undefined if the first one does. */
+  of(partition: number): Awaitable<KeyValueStore | undefined>;
+  /** Reads the list from the first etcd. */
+  all(): Promise<(LogEtcdRecord & { readonly kv: KeyValueStore })[]>;
+  /** Returns a client with this machine's credentials, which the caller closes. */
+  readonly connect: (endpoints: readonly string[]) => KeyValueStore;
 }
 
 /** Returns the end of the range of all keys that begin with `prefix`, which must end with a slash. */

@@ -8,6 +8,7 @@ export const CONFIG_KEY = `${REGISTRY_PREFIX}config`;
 /** The key exists while the cluster is halted because etcd has gone back in time. */
 export const ROLLBACK_KEY = `${REGISTRY_PREFIX}rollback`;
 export const PLACEMENT_KEY = `${REGISTRY_PREFIX}placement`;
+export const LOG_ETCDS_KEY = `${REGISTRY_PREFIX}etcds`;
 export const NODES_PREFIX = `${REGISTRY_PREFIX}nodes/`;
 export const ALIVE_PREFIX = `${REGISTRY_PREFIX}alive/`;
 export const LEADERS_PREFIX = `${REGISTRY_PREFIX}leaders/`;
@@ -28,3 +29,14 @@ export const partitionPrefix = (partition: number): string => `partitions/${part
 /** The key exists from the addition of a partition until it is ready to serve. */
 export const newPartitionKey = (partition: number): string => `${partitionPrefix(partition)}new`;
 export const witnessPrefix = (partition: number): string => `${partitionPrefix(partition)}witness/`;
+
+/** Returns the partition in whose etcd a key is. The shared keys are with partition 0, in the first etcd. */
+export const partitionOfKey = (key: string): number => Number(/^partitions\/(\d+)\/(?!new$)/.exec(key)?.[1] ?? 0);
+
+/** These keys exist only in a further etcd. */
+export const ACCOUNTS_NOTICE_KEY = 'accounts';
+export const FENCES_PREFIX = 'fences/';
+export const fenceKey = (partition: number): string => `${FENCES_PREFIX}${partition}`;
+export const notedStampKey = (partition: number): string => `${partitionPrefix(partition)}stamp`;
+/** The first etcd has this key for a partition whose log is in a further one. */
+export const stampKey = (partition: number): string => `stamps/${partition}`;

@@ -12,6 +12,7 @@ import { Endpoint } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
 import { EtcdStore } from './etcd-store.js';
 import { expectStraySockets } from '../../base/async/stray-sockets.js';
+import { RoutedStore } from './routed-store.js';
 
 export interface EtcdOptions {
   readonly clock?: Clock;
@@ -27,6 +28,18 @@ function checkedUrl(text: string): string {
     refuse('EINVAL', `the etcd endpoint "${printable(text)}" is not of the form http://HOST:PORT or https://HOST:PORT`);
   // The URL parser drops a port that is the scheme's default.
   return `${url.protocol}//${url.hostname}:${url.port || (/:(80|443)\/?$/.exec(text)?.[1] ?? '2379')}`;
+}
+
+function checkedUrls(settings: EtcdSettings): string[] {
+  const urls = [...new Set(settings.endpoints.map(checkedUrl))];
+  if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
+  const secure = urls.filter((url) => url.startsWith('https:')).length;
+  if (secure > 0 && secure < urls.length) refuse('EINVAL', 'the etcd endpoints must all use https:// or all use http://');
+  // gRPC sends an IP address as the TLS server name. Node verifies the certificate correctly, but would print a warning to the user.
+  if (secure > 0 && urls.some((url) => /\/\/(\[|[\d.]+:)/.test(url))) process.noDeprecation = true;
+  if (secure === 0 && (settings.caFile ?? settings.certFile ?? settings.keyFile) !== undefined)
+    refuse('EINVAL', 'certificates for etcd need endpoints that begin with https://');
+  return urls;
 }
 
 /** Returns a clock on which every interval takes longer by a factor. */
@@ -48,16 +61,11 @@ export async function connectEtcd(settings: EtcdSettings, clusterName: string, o
   expectStraySockets();
   const { log } = options;
   const clock = slowed(options.clock ?? systemClock, timeoutFactor(settings));
-  const urls = [...new Set(settings.endpoints.map(checkedUrl))];
-  if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
-  const secure = urls.filter((url) => url.startsWith('https:')).length;
-  if (secure > 0 && secure < urls.length) refuse('EINVAL', 'the etcd endpoints must all use https:// or all use http://');
-  // gRPC sends an IP address as the TLS server name. Node verifies the certificate correctly, but would print a warning to the user.
-  if (secure > 0 && urls.some((url) => /\/\/(\[|[\d.]+:)/.test(url))) process.noDeprecation = true;
-  const prefix = clusterPrefix(clusterName);
-  if (secure === 0 && (settings.caFile ?? settings.certFile ?? settings.keyFile) !== undefined)
-    refuse('EINVAL', 'certificates for etcd need endpoints that begin with https://');
+  const [first, prefix] = [checkedUrls(settings), clusterPrefix(clusterName)];
   const credentials = await Credentials.read(settings, clock, log);
-  const endpoints = urls.map((url) => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock));
-  return new EtcdStore(new Endpoints(endpoints, clock, log), prefix, clock);
+  const connect = (urls: readonly string[]): KeyValueStore => {
+    const endpoints = urls.map((url) => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock));
+    return new EtcdStore(new Endpoints(endpoints, clock, log), prefix, clock);
+  };
+  return new RoutedStore(connect(first), (endpoints) => connect(checkedUrls({ ...settings, endpoints: [...endpoints] })), clock);
 }

@@ -13,6 +13,8 @@ export interface LeadershipOptions {
   readonly partition: number;
   /** The create revision of the partition's leader key. */
   readonly revision: number;
+  /** It replaces the condition on that key, in an etcd that does not have the key. */
+  readonly guard?: Condition;
   readonly clock: Clock;
 }
 
@@ -27,10 +29,10 @@ class FencedLeadership implements Leadership {
   #asking: Promise<void> | undefined;
   #queued: Promise<void> | undefined;
 
-  constructor({ kv, partition, revision, clock }: LeadershipOptions) {
+  constructor({ kv, partition, revision, guard, clock }: LeadershipOptions) {
     this.partition = partition;
     this.#kv = kv;
-    this.#guard = { key: leaderKey(partition), createRevision: revision };
+    this.#guard = guard ?? { key: leaderKey(partition), createRevision: revision };
     this.lost = new Promise((resolve) => (this.#announce = resolve));
     this.#stopConfirming = repeatEvery(clock, LEADERSHIP_CONFIRM_MS, () => this.confirm().catch(ignoreFailure));
   }

@@ -40,8 +40,10 @@ import { RunStores, type RunStoresOptions } from './run-stores.js';
 export interface CheckpointerOptions extends RunStoresOptions, Pick<CatchUpOptions, 'partition' | 'replica'> {
   readonly kv: KeyValueStore;
   readonly leadership: Leadership;
-  /** The most that this partition's log may take in etcd. */
-  readonly logBytesMax: number;
+  /** The most that this partition's log may take in etcd. It shrinks when partitions are added. */
+  readonly logBytesMax: () => number;
+  /** The further etcd that holds the log, if one does. */
+  readonly logEtcd?: KeyValueStore | undefined;
   /** The most runs in one merge. The default is MERGE_RUNS. */
   readonly mergeRuns?: number | undefined;
   /** Resolves with true if every node of the cluster can read increments. */
@@ -101,8 +103,8 @@ export class Checkpointer {
     this.#mayIncrement = checkpoint.incremental;
     this.#stores = new RunStores(this.#options, appender);
     this.#background = new Background(options.log);
-    this.#compactor = new HistoryCompactor(options);
-    this.#limitBytes = Math.max(options.logBytesMax, Math.min(this.#keptBytes + LOG_GRACE_BYTES, 2 * options.logBytesMax));
+    this.#compactor = new HistoryCompactor({ ...options, kv: options.logEtcd ?? options.kv });
+    this.#limitBytes = Math.max(options.logBytesMax(), Math.min(this.#keptBytes + LOG_GRACE_BYTES, 2 * options.logBytesMax()));
   }
 
   /** The log has reached its limit, and must not grow until a checkpoint has trimmed it. */
@@ -201,7 +203,7 @@ export class Checkpointer {
   /** Without increments, this rule lets checkpoints write about as much as the log does, until the log's limit forces more. */
   get #dueBytes(): number {
     const runBytes = this.#mayIncrement ? 0 : (this.#checkpoint.runs[0]?.bytes ?? 0);
-    return Math.min(this.#options.logBytesMax / 4, Math.max(CHECKPOINT_LOG_BYTES_MIN, runBytes));
+    return Math.min(this.#options.logBytesMax() / 4, Math.max(CHECKPOINT_LOG_BYTES_MIN, runBytes));
   }
 
   #isDue(): boolean {
@@ -209,7 +211,7 @@ export class Checkpointer {
     const last = this.#checkpoint.runs.at(-1);
     if (last === undefined || this.#isFullRunDue || this.#takes.failure !== undefined) return true;
     if (this.#appender.point.position === last.point.position) return false;
-    if (this.#appender.logBytes - last.logBytes >= this.#dueBytes || this.#keptBytes > logBytesMax / 2) return true;
+    if (this.#appender.logBytes - last.logBytes >= this.#dueBytes || this.#keptBytes > logBytesMax() / 2) return true;
     if (this.#mayIncrement) return clock.monotonicMs() - this.#takenMs >= INCREMENT_INTERVAL_MS - CHECKPOINT_POLL_MS / 2;
     // The clock may have been set back, or differ from that of the last leader.
     const ageMs = Math.abs(clock.now().seconds - last.seconds) * 1000;
@@ -352,7 +354,7 @@ export class Checkpointer {
       this.#isUncertain = true;
       this.#checkpoint = await recordRun(leadership, before, run, kept?.point.position === run.point.position ? run : kept);
       this.#isUncertain = false;
-      if (this.#keptBytes < logBytesMax) this.#limitBytes = logBytesMax;
+      if (this.#keptBytes < logBytesMax()) this.#limitBytes = logBytesMax();
       this.#appender.room.open();
       this.#stores.recorded(keptRuns(this.#checkpoint), await this.#sparedBelow());
       await this.#compactIfDue(alone);
@@ -364,7 +366,7 @@ export class Checkpointer {
     const { runs, trimmed } = this.#checkpoint;
     const older = runs.at(added.from === undefined ? -1 : -UNTRIMMED_RUNS);
     const usual = older !== undefined && older.point.position > (trimmed?.point.position ?? 0) ? older : trimmed;
-    return this.#appender.logBytes - (usual?.logBytes ?? 0) > this.#options.logBytesMax / 2 ? added : usual;
+    return this.#appender.logBytes - (usual?.logBytes ?? 0) > this.#options.logBytesMax() / 2 ? added : usual;
   }
 
   /** A compaction covers the keys of all partitions, so one for each increment would keep etcd busy. */

@@ -160,7 +160,7 @@ export class HighWaterMarks {
       // The guard of the leadership tells the mark of a successor from that of a lost history.
       const conditions = this.#log === undefined ? [sameHead(partition, this.#state)] : [];
       const attempt = (): Promise<never> =>
-        halt(leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point, forked });
+        halt(this.#options.kv, leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point, forked });
       // The first store ends the leadership, under which another could not halt the cluster. A late store tries again after a failure.
       await (this.#halting = this.#log === undefined ? (this.#halting ?? attempt()) : attempt());
     }

@@ -11,7 +11,7 @@ import { CHECKPOINT_RETRY_MS, UNCOMPACTED_MS_MAX } from './limits.js';
 export interface CompactorOptions {
   readonly kv: Pick<KeyValueStore, 'compact' | 'isCompacted'>;
   /** The history may grow by this much without a compaction. */
-  readonly logBytesMax: number;
+  readonly logBytesMax: () => number;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -73,7 +73,7 @@ export class HistoryCompactor {
       [this.#pending, this.trouble] = [first === last ? undefined : { first: last, last }, undefined];
       return;
     }
-    const overdue = clock.monotonicMs() - first.atMs > UNCOMPACTED_MS_MAX || last.logBytes - first.logBytes > logBytesMax;
+    const overdue = clock.monotonicMs() - first.atMs > UNCOMPACTED_MS_MAX || last.logBytes - first.logBytes > logBytesMax();
     this.trouble = overdue ? new OperatingError('EACCES', `nothing compacts etcd's history. ${COMPACTION_HINT}`) : undefined;
   }
 }

@@ -87,7 +87,7 @@ export const compareStored = (a: StoredPoint, b: StoredPoint): number => compare
 
 /** Identifies a log, and gives access to it. */
 export interface LogSource {
-  readonly kv: Pick<KeyValueStore, 'transact'>;
+  readonly kv: Pick<KeyValueStore, 'transact' | 'logEtcds'>;
   readonly partition: number;
   readonly poolId: string;
 }
@@ -128,6 +128,12 @@ export async function readLog({ kv, partition, poolId }: LogSource, after?: numb
   const ends = storedEnds === undefined ? [] : decodeRecord(v.array(pointSchema), storedEnds);
   const { modRevision: headRevision, createRevision: headCreated } = storedHead;
   return { revision, head, headRevision, headCreated, ends, batches };
+}
+
+/** Returns the head of whichever pool's log an etcd has for a partition. */
+export async function findHead(kv: LogSource['kv'], partition: number): Promise<Head | undefined> {
+  const stored = (await kv.transact([], [{ get: headKey(partition) }])).values[0]?.[0];
+  return stored && decodeRecord(headSchema, stored);
 }
 
 /** Returns the limit for the read after one that had `limit`. Pages begin small and grow, so that a slow link always makes progress. */

@@ -1,9 +1,9 @@
 /** Compares the log in etcd with points that are known to have been durable, to detect an etcd that has gone back in time (I14). */
-import { OperatingError } from '../../base/errors.js';
+import { isErrno, OperatingError } from '../../base/errors.js';
 import type { Condition, Operation, Outcome } from '../api/key-value.js';
 import type { RollbackRecord } from '../registry/records.js';
 import { haltOperations, rollbackError } from '../registry/rollback.js';
-import { forkedKey, headKey, readLog, type LogSource, type LogState, type StoredPoint } from './layout.js';
+import { batchPrefix, forkedKey, headKey, readLog, type LogSource, type LogState, type StoredPoint } from './layout.js';
 
 /** The latest point of a log that a node has seen in etcd. It outlives the node's processes. */
 export interface SeenPoint {
@@ -46,13 +46,20 @@ export function hasForked({ head }: LogState, lacking: StoredPoint): boolean {
  * @throws OperatingError always: ESTALE, or EAGAIN if a condition has failed, or the error of etcd
  */
 export async function halt(
+  kv: LogSource['kv'],
   transact: Transact,
   conditions: readonly Condition[],
   { point, forked, ...rest }: Omit<RollbackRecord, 'position' | 'epoch'> & { readonly point: StoredPoint; readonly forked: boolean },
 ): Promise<never> {
   const record = { ...rest, position: point.position, epoch: point.epoch };
   const notes = forked ? [{ put: forkedKey(rest.partition), value: new Uint8Array(0) }] : [];
-  if ((await transact([...haltOperations(record), ...notes], conditions)).succeeded) throw rollbackError(record);
+  const isApart = (await kv.logEtcds?.of(rest.partition)) !== undefined;
+  // The deletion changes nothing. It makes a further etcd test the conditions as it does for a write.
+  const first = isApart ? [{ delete: batchPrefix(rest.partition) }] : haltOperations(record);
+  if ((await transact([...first, ...notes], conditions)).succeeded) {
+    if (isApart) await kv.transact([], haltOperations(record));
+    throw rollbackError(record);
+  }
   throw new OperatingError('EAGAIN', `the log of partition ${rest.partition} changed while it was checked`);
 }
 
@@ -60,13 +67,17 @@ export async function halt(
 export async function readCheckedLog(source: CheckedLogSource, after?: number, limit?: number): Promise<LogState> {
   const { kv, partition, seen } = source;
   const { point } = seen;
-  const state = await readLog(source, after, limit);
+  const transact: Transact = (operations, conditions) => kv.transact(conditions, operations);
+  const state = await readLog(source, after, limit).catch(async (thrown: unknown) => {
+    if (point === undefined || !isErrno(thrown, 'ENOENT') || (await kv.logEtcds?.of(partition)) === undefined) throw thrown;
+    // A further etcd has lost the whole log, while the first still has the cluster.
+    return halt(kv, transact, [{ key: headKey(partition), createRevision: 0 }], { partition, source: 'a node', point, forked: false });
+  });
   if (point !== undefined && lacksPoint(state, point)) {
     const forked = hasForked(state, point);
     // The end of an earlier epoch never changes, but the head of a history that has continued does.
     const condition = forked ? { key: headKey(partition), createRevision: state.headCreated } : sameHead(partition, state);
-    const transact: Transact = (operations, conditions) => kv.transact(conditions, operations);
-    await halt(transact, [condition], { partition, source: 'a node', point, forked });
+    await halt(kv, transact, [condition], { partition, source: 'a node', point, forked });
   }
   seen.raise(state.head.point);
   return state;

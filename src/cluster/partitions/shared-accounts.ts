@@ -8,6 +8,7 @@ import type { AccountStore } from '../../namespace/accounts/account-store.js';
 import type { Tables } from '../../namespace/accounts/account-tables.js';
 import { partitionPrefix } from '../api/keys.js';
 import type { Leadership } from '../api/leadership.js';
+import type { AccountNotices } from '../registry/account-notices.js';
 
 const ACCOUNTS_KEY = `${partitionPrefix(0)}accounts`;
 
@@ -28,11 +29,13 @@ export class OwnedAccounts {
   constructor(
     private readonly accounts: AccountStore,
     private readonly leadership: Leadership,
+    notices: AccountNotices,
     private readonly durable: () => Promise<void>,
   ) {
     accounts.aroundEdit = (edit) =>
       this.#changing.enqueue(async () => {
         await leadership.transact([{ put: ACCOUNTS_KEY, value: new Uint8Array(0) }]);
+        await notices.send();
         return edit();
       });
   }
@@ -56,6 +59,7 @@ export class CopiedAccounts {
   constructor(
     private readonly accounts: AccountStore,
     private readonly leadership: Leadership,
+    private readonly notices: AccountNotices,
     private readonly fetch: () => Promise<AccountsCopy>,
   ) {
     accounts.aroundEdit = () => Promise.reject(new OperatingError('EROFS', 'only partition 0 changes users, keys and policies'));
@@ -70,7 +74,7 @@ export class CopiedAccounts {
   async #read(): Promise<number> {
     await this.#reading;
     this.#nextRead = undefined;
-    const read = readRevision(this.leadership);
+    const read = this.notices.revision(() => readRevision(this.leadership));
     this.#reading = read.catch(ignoreFailure);
     return read;
   }

@@ -24,7 +24,9 @@ export async function createConfig(
   wanted: Pick<ClusterConfig, 'name' | 'partitions' | 'leaseSeconds' | 'encrypted' | 'nodesLostSeconds'>,
   random: Random,
 ): Promise<void> {
-  const config: ClusterConfig = { version: CONFIG_VERSION, ...wanted, secret: newSecret(random) };
+  const hasSeveral = (await kv.logEtcds?.all())?.some(({ partitions }) => partitions.length > 0) === true;
+  const version = hasSeveral ? CONFIG_VERSION.severalEtcds : CONFIG_VERSION.oneEtcd;
+  const config: ClusterConfig = { version, ...wanted, secret: newSecret(random) };
   const { succeeded } = await kv.transact([{ key: CONFIG_KEY, createRevision: 0 }], [{ put: CONFIG_KEY, value: encodeRecord(config) }]);
   if (!succeeded) throw clusterExists(wanted.name);
 }

@@ -8,7 +8,8 @@ import { integer, uuid } from '../../base/data/schemas.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import type { StoredValue } from '../api/key-value.js';
 
-export const CONFIG_VERSION = 1;
+/** A cluster gets the second version with its first partition in a further etcd, and release 0.2.0 then refuses it. */
+export const CONFIG_VERSION = { oneEtcd: 1, severalEtcds: 2 } as const;
 export const PARTITIONS_MAX = 256;
 export const NODES_MAX = 256;
 export const LEASE_SECONDS = { min: 2, usual: 6, max: 300 } as const;
@@ -62,7 +63,14 @@ export const preferredSchema = v.object({ node: v.string() });
 export const placementSchema = v.object({ holders: v.array(v.array(v.string())) });
 
 /** The evidence that etcd has gone back in time: an entry that it lacks, and what had seen the entry. */
-export const rollbackSchema = v.object({ partition: integer(0), source: v.string(), position: integer(0), epoch: integer(0) });
+export const rollbackSchema = v.object({
+  partition: integer(0),
+  source: v.string(),
+  position: integer(0),
+  epoch: integer(0),
+  /** Set instead of the entry if the first etcd lacks a change that a partition in a further one has made. */
+  revision: v.optional(integer(0)),
+});
 
 export type RollbackRecord = v.InferOutput<typeof rollbackSchema>;
 export type ClusterConfig = v.InferOutput<typeof configSchema>;

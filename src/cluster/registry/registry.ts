@@ -1,11 +1,12 @@
 /** Reads the whole registry of a cluster at one revision. */
 import { OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
+import { prefixEnd, type KeyValueStore, type LogEtcdRecord, type StoredValue } from '../api/key-value.js';
 import {
   ALIVE_PREFIX,
   CONFIG_KEY,
   LEADERS_PREFIX,
+  LOG_ETCDS_KEY,
   NODES_PREFIX,
   PLACEMENT_KEY,
   PREFERRED_PREFIX,
@@ -13,6 +14,7 @@ import {
   ROLLBACK_KEY,
   SETTINGS_PREFIX,
 } from '../api/keys.js';
+import { decodeLogEtcds } from '../api/log-etcds.js';
 import {
   aliveSchema,
   CONFIG_VERSION,
@@ -48,6 +50,7 @@ export interface Registry {
   readonly placement: { readonly holders: readonly (readonly string[])[]; readonly revision: number };
   /** Settings that all nodes share, by name. The registry does not interpret them. */
   readonly settings: ReadonlyMap<string, StoredValue>;
+  readonly logEtcds?: readonly LogEtcdRecord[];
   /** Present while the cluster is halted. */
   readonly rollback?: RollbackRecord | undefined;
 }
@@ -59,7 +62,7 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
   const stored = all.find(({ key }) => key === CONFIG_KEY);
   if (stored === undefined) return undefined;
   const config = decodeRecord(configSchema, stored);
-  if (config.version > CONFIG_VERSION)
+  if (config.version > CONFIG_VERSION.severalEtcds)
     throw new OperatingError('ENOTSUP', `cluster "${config.name}" needs a newer version of Ostraka`, { hint: 'Upgrade this machine.' });
   const below = (prefix: string): [string, StoredValue][] =>
     all.filter(({ key }) => key.startsWith(prefix)).map((value) => [value.key.slice(prefix.length), value]);
@@ -75,6 +78,7 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
     preferred: new Map(below(PREFERRED_PREFIX).map(([number, value]) => [Number(number), decodeRecord(preferredSchema, value).node])),
     placement: { holders: placement ? decodeRecord(placementSchema, placement).holders : [], revision: placement?.modRevision ?? 0 },
     settings: new Map(below(SETTINGS_PREFIX)),
+    logEtcds: decodeLogEtcds(all.find(({ key }) => key === LOG_ETCDS_KEY)),
     rollback: rollback && decodeRecord(rollbackSchema, rollback),
   };
 }

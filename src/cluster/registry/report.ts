@@ -1,6 +1,7 @@
 /** Builds the report on a cluster from etcd alone. */
 import type { ClusterReport, EtcdReport, HolderReport, NodeReport, PartitionReport } from '../api/cluster-report.js';
 import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
+import { logEtcdOf } from '../api/log-etcds.js';
 import { partitionName } from '../api/partition-name.js';
 import { partitionsOf, readRegistry, type Registry } from './registry.js';
 import { hasReplica, holdersOf, isUpToDate } from './replica-plan.js';
@@ -36,8 +37,10 @@ function partitionReports(registry: Registry): PartitionReport[] {
   const { config, leaders, preferred } = registry;
   return partitionsOf(config).map((number) => {
     const { node = null, pid = null } = leaders.get(number) ?? {};
+    const logEtcd = logEtcdOf(registry.logEtcds, number);
     return {
       number,
+      ...(logEtcd && { log_etcd: logEtcd.name }),
       pool: partitionName(config.name, number),
       leader: node,
       ready: pid !== null,
@@ -57,20 +60,33 @@ export async function readEtcdReports(kv: KeyValueStore): Promise<EtcdReport[]> 
   }));
 }
 
-function problemsOf({ rollback, alive }: Registry, etcd: readonly EtcdReport[]): string[] {
-  const alarms = [...new Set(etcd.flatMap((member) => member.alarms))].map((alarm) =>
-    alarm === 'NOSPACE'
-      ? `etcd has used up its quota (NOSPACE), so nothing can be changed and no leader can be elected. ${FULL_HINT}`
-      : `etcd has raised the alarm ${alarm}. See "etcdctl alarm list".`,
-  );
+async function readFurtherReports(kv: KeyValueStore): Promise<EtcdReport[]> {
+  const further = (await kv.logEtcds?.all()) ?? [];
+  const reports = further.map(async (each) => (await readEtcdReports(each.kv)).map((member) => ({ ...member, label: each.name })));
+  return (await Promise.all(reports)).flat();
+}
+
+function alarmProblem(alarm: string, label: string | undefined): string {
+  const [etcd, where] = label === undefined ? ['etcd', ''] : [`etcd "${label}"`, ' in its partitions'];
+  return alarm === 'NOSPACE'
+    ? `${etcd} has used up its quota (NOSPACE), so nothing can be changed and no leader can be elected${where}. ${FULL_HINT}`
+    : `${etcd} has raised the alarm ${alarm}. See "etcdctl alarm list".`;
+}
+
+function problemsOf({ rollback, alive, logEtcds = [] }: Registry, etcd: readonly EtcdReport[]): string[] {
+  const alarms = new Set(etcd.flatMap((member) => member.alarms.map((alarm) => alarmProblem(alarm, member.label))));
   for (const [name, { full }] of alive)
-    if (full === true) alarms.push(`The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`);
-  return rollback === undefined ? alarms : [rollbackProblem(rollback), ...alarms];
+    if (full === true) alarms.add(`The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`);
+  const away = logEtcds
+    .filter(({ name }) => !etcd.some(({ label, online }) => label === name && online))
+    .map(({ name }) => `etcd "${name}" is unreachable or has no majority, so its partitions serve nothing. Check its members.`);
+  return [...(rollback === undefined ? [] : [rollbackProblem(rollback)]), ...alarms, ...away];
 }
 
 /** @throws OperatingError as `readRegistry` */
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
-  const [registry, etcd] = await Promise.all([readRegistry(kv), readEtcdReports(kv)]);
+  const [registry, ...members] = await Promise.all([readRegistry(kv), readEtcdReports(kv), readFurtherReports(kv)]);
+  const etcd = members.flat();
   const { name, encrypted, leaseSeconds } = registry.config;
   return {
     name,

@@ -19,8 +19,9 @@ export function haltOperations(record: RollbackRecord): Operation[] {
   ];
 }
 
-export function rollbackError({ partition, source, position, epoch }: RollbackRecord): ClusterError {
-  const evidence = `it lacks entry ${position} (epoch ${epoch}) of partition ${partition}, which ${source} has seen`;
+export function rollbackError({ partition, source, position, epoch, revision }: RollbackRecord): ClusterError {
+  const lacked = revision === undefined ? `entry ${position} (epoch ${epoch})` : `a change (revision ${revision})`;
+  const evidence = `it lacks ${lacked} of partition ${partition}, which ${source} has seen`;
   return new ClusterError('ESTALE', `etcd was rolled back, as by a restore from an older snapshot: ${evidence}`, {
     summary: 'etcd was rolled back to an older state, and the cluster waits for its operator to run "ostraka recover"',
     hint: HINT,

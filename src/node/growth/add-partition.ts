@@ -10,19 +10,22 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { newUuid } from '../../base/data/ids.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
-import { newPartitionKey, partitionPrefix } from '../../cluster/api/keys.js';
+import { newPartitionKey, notedStampKey, partitionPrefix } from '../../cluster/api/keys.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import { fencedLeadership } from '../../cluster/etcd/fenced-leadership.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { fencedStores } from '../../cluster/log/guarded-stores.js';
 import { witnessAddress, type GuardedWrite } from '../../cluster/etcd/witness-client.js';
+import { findHead } from '../../cluster/log/layout.js';
 import { changeConfig } from '../../cluster/registry/changes.js';
+import { assignLogEtcd, namedLogEtcd } from '../../cluster/registry/log-etcds.js';
 import { checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { COMMAND_AS_LEADER, NodeSession } from '../../cluster/registry/node-session.js';
-import { PARTITIONS_MAX } from '../../cluster/registry/records.js';
+import { CONFIG_VERSION, PARTITIONS_MAX } from '../../cluster/registry/records.js';
 import { readRegistry, type Registry } from '../../cluster/registry/registry.js';
 import { rollbackError } from '../../cluster/registry/rollback.js';
+import { openLeadership } from '../../cluster/registry/split-leadership.js';
 import { checkCode } from '../../config/code.js';
 import { checkPoolName, dataPlaces } from '../../config/pool-definition.js';
 import type { Membership } from '../../disk/identity/membership.js';
@@ -41,6 +44,8 @@ export interface AddedPartition {
   readonly kv: KeyValueStore;
   /** It must be the present number of partitions. */
   readonly partition: number;
+  /** The name of the further etcd for its log. */
+  readonly logEtcd?: string | undefined;
   /** Those of partition 0, if the cluster is encrypted. */
   readonly clusterKeys: PoolKeys | undefined;
   /** The default connects to S3. */
@@ -72,6 +77,22 @@ function membershipLike({ members: all, k, m, lastNumber }: Membership, name: st
   return { epoch: 0, version: 1, poolId: newUuid(systemRandom), poolName: partitionName(name, partition), k, m, lastNumber, members };
 }
 
+/** Records the etcd of the new partition. An interrupted attempt may have chosen another. */
+async function chooseEtcd({ kv, partition, logEtcd }: AddedPartition, leadership: Leadership): Promise<void> {
+  checkCluster(await readRegistry(kv), partition);
+  if (logEtcd !== undefined) {
+    const own = namedLogEtcd(await kv.logEtcds?.all(), logEtcd).kv;
+    if (((await findHead(own, partition))?.epoch ?? 0) > 0)
+      refuse(
+        'EEXIST',
+        `etcd "${logEtcd}" already holds a partition ${partition} of a cluster of this name`,
+        'If the first etcd was rolled back, run "ostraka recover".',
+      );
+    await own.transact([], [{ delete: notedStampKey(partition) }]);
+  }
+  await assignLogEtcd((...request) => leadership.transact(...request), partition, logEtcd);
+}
+
 async function create(options: AddedPartition, leadership: Leadership): Promise<string[]> {
   const { kv, partition } = options;
   const registry = await readRegistry(kv);
@@ -94,7 +115,8 @@ async function create(options: AddedPartition, leadership: Leadership): Promise<
   if (JSON.stringify((await readFirst()).members) !== JSON.stringify(first.members))
     refuse('EBUSY', 'the stores of the cluster have changed meanwhile', 'Run the command again.');
   checkCluster(await readRegistry(kv), partition);
-  await changeConfig(write, { partitions: partition + 1 }, [{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
+  const fields = { partitions: partition + 1, ...(options.logEtcd !== undefined && { version: CONFIG_VERSION.severalEtcds }) };
+  await changeConfig(write, fields, [{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
   await clearMarks(objectOpener(withWitness(wanted, connect, write)), membership).catch(ignoreFailure);
   if (stores.every((address) => parseStoreAddress(address).sizeBytes === undefined)) return [];
   return ['a new partition may use as much of a store as partition 0, so all of them together may exceed the "size" in its address.'];
@@ -113,7 +135,10 @@ export async function addPartition(options: AddedPartition): Promise<string[]> {
       checkCluster(await readRegistry(kv), partition);
       const revision = await session.campaign(partition);
       if (revision === undefined) continue;
-      const leadership = fencedLeadership({ kv, partition, revision, clock: systemClock });
+      const won = { kv, partition, revision, clock: systemClock };
+      const inFirst = fencedLeadership(won);
+      await chooseEtcd(options, inFirst).finally(() => inFirst.close());
+      const leadership = await openLeadership(won);
       return await create(options, leadership).finally(() => leadership.close());
     }
     return refuse('EBUSY', 'another command is adding a partition');

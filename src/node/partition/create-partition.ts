@@ -8,7 +8,7 @@ import { newUuid, type Uuid } from '../../base/data/ids.js';
 import { ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Code } from '../../base/values/code.js';
-import { prefixEnd } from '../../cluster/api/key-value.js';
+import { prefixEnd, type Condition, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { CONFIG_KEY, partitionPrefix } from '../../cluster/api/keys.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import { listPages, withStore, type ConnectStore } from '../../cluster/log/checkpoint-objects.js';
@@ -16,6 +16,7 @@ import { headKey, storedPoint, type Head } from '../../cluster/log/layout.js';
 import { witnessAddress, type GuardedWrite } from '../../cluster/etcd/witness-client.js';
 import { clusterExists } from '../../cluster/registry/changes.js';
 import { encodeRecord } from '../../cluster/registry/records.js';
+import { takeFence } from '../../cluster/registry/split-leadership.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { initialiseDisks } from '../../disk/identity/initialise-disks.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
@@ -40,6 +41,8 @@ export interface PartitionStores extends PartitionInEtcd {
 export interface NewPartition extends PartitionStores {
   readonly partitions: number;
   readonly leaseSeconds: number;
+  /** The name of the further etcd that holds its log. */
+  readonly logEtcd?: string | undefined;
   readonly code: Code;
   /** The cluster's stores. The partition gets a prefix of its own in each. */
   readonly disks: readonly { readonly address: string; readonly zone?: string | undefined }[];
@@ -76,12 +79,23 @@ export function eraseCatalog(connect: ConnectStore, address: string): Promise<vo
 
 /** Writes only while the cluster has no configuration. No node can run without one. */
 export function unpublished({ kv, name }: Pick<PartitionInEtcd, 'kv' | 'name'>): GuardedWrite {
-  const guard = { key: CONFIG_KEY, createRevision: 0 };
+  return guardedBy(kv, { key: CONFIG_KEY, createRevision: 0 }, () => clusterExists(name));
+}
+
+function guardedBy(kv: KeyValueStore, guard: Condition, refusal: () => OperatingError): GuardedWrite {
   return async (operations, conditions = []) => {
     const outcome = await kv.transact([guard, ...conditions], operations);
-    if (!outcome.succeeded && !(await kv.transact([guard], [])).succeeded) throw clusterExists(name);
+    if (!outcome.succeeded && !(await kv.transact([guard], [])).succeeded) throw refusal();
     return outcome;
   };
+}
+
+/** Works like `unpublished` for the keys of one partition, which may be in a further etcd. */
+export async function unpublishedLog({ kv, name, partition }: PartitionInEtcd): Promise<GuardedWrite> {
+  const [write, own] = [unpublished({ kv, name }), await kv.logEtcds?.of(partition)];
+  if (own === undefined) return write;
+  const guard = await takeFence(own, partition, newUuid(systemRandom), () => write([]));
+  return guardedBy(own, guard, () => new OperatingError('EBUSY', `another process has taken over partition ${partition}`));
 }
 
 function formMembership({ name, partition, partitions, code, disks }: NewPartition): Membership {
@@ -111,12 +125,12 @@ async function formKeySlots({ clusterKeys, partition, secrets = [] }: PlacedPart
 
 /** Writes the superblocks, which stay marked as unfinished, and the head of an empty log. */
 export async function writePartition(options: PlacedPartition, membership: Membership, write: GuardedWrite): Promise<void> {
-  const { name, partition, partitions, leaseSeconds, connect = connectS3 } = options;
+  const { name, partition, partitions, leaseSeconds, logEtcd, connect = connectS3 } = options;
   const { poolId } = membership;
   await initialiseDisks({
     opener: objectOpener(withWitness(options, connect, write)),
     membership,
-    settings: { cluster: name, partition, partitions, leaseSeconds },
+    settings: { cluster: name, partition, partitions, leaseSeconds, ...(logEtcd !== undefined && { logEtcd }) },
     created: new Date(systemClock.now().seconds * 1000).toISOString(),
     keySlots: await formKeySlots(options, poolId),
   });

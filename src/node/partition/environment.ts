@@ -27,7 +27,7 @@ export interface PartitionEnvironmentOptions extends PartitionOnNode {
   readonly workingFailed?: (() => void) | undefined;
   readonly whenFull?: FullEtcdHandler | undefined;
   /** The default is the partition's share of LOGS_BYTES_MAX. */
-  readonly logBytesMax?: number | undefined;
+  readonly logBytesMax?: (() => number) | undefined;
 }
 
 /** The next leader is usually on another machine, so a journal in this one's memory could save nothing. */
@@ -76,12 +76,13 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   const marks = await HighWaterMarks.check({ ...source, addresses, membership, connect: fenced });
   const { connect } = marks;
   const opener = objectOpener(withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)));
-  const { logBytesMax = LOGS_BYTES_MAX / place.partitions } = options;
+  const { logBytesMax = () => LOGS_BYTES_MAX / place.partitions } = options;
+  const logEtcd = await kv.logEtcds?.of(partition);
   const nodes = featuresOfNodes(kv);
   let replica: RestorableReplica | undefined;
   const openQuorumLog: OpenQuorumLog = (quorum) =>
     openEtcdLog(quorum, {
-      ...{ ...source, connect, marks, whenFull, logBytesMax, log, ciphers: ciphersOf(keys) },
+      ...{ ...source, connect, marks, whenFull, logBytesMax, logEtcd, log, ciphers: ciphersOf(keys) },
       nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
       timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),

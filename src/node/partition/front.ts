@@ -26,6 +26,7 @@ import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/p
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
 import { followUsage, ownUsage, type PartitionUsage } from '../../cluster/partitions/shared-usage.js';
 import type { Peers } from '../../cluster/peers/peers.js';
+import { AccountNotices } from '../../cluster/registry/account-notices.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
 import { ConnectionPool } from '../../cluster/routing/connection-pool.js';
 import { formatListen, type Listening } from '../../config/s3-settings.js';
@@ -140,9 +141,12 @@ export class PartitionFront implements RestOfCluster {
     await introduceIfNew(leadership, (partition) => this.#caller.call(partition, 'partitions', undefined), copyTemplate);
     const claims = (store.buckets.names = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log }));
     await claims.reconcile();
-    if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, durable);
+    const notices = new AccountNotices(this.#options.kv, leadership.partition, systemClock);
+    if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
     else {
-      const copied = (this.#copied = new CopiedAccounts(store.accounts, leadership, () => this.#caller.call(0, 'accounts', undefined)));
+      const copied = (this.#copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
+        this.#caller.call(0, 'accounts', undefined),
+      ));
       const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
       this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
       void poll();

@@ -5,10 +5,10 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { connectEtcd } from '../../cluster/etcd/connect.js';
-import { fencedLeadership } from '../../cluster/etcd/fenced-leadership.js';
 import { COMMAND_AS_LEADER, NodeSession } from '../../cluster/registry/node-session.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
 import { rollbackError } from '../../cluster/registry/rollback.js';
+import { openLeadership } from '../../cluster/registry/split-leadership.js';
 import type { Folders } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
 import { closeAll, type Closing } from '../../pool/pool.js';
@@ -47,7 +47,7 @@ export async function takeOfflineLead(options: PartitionOnNode, closing: Closing
       });
     const lock = await takeLocalLock(folders, definition.name, 'replica');
     closing.push(() => lock.close());
-    const leadership = fencedLeadership({ kv, partition, revision, clock: systemClock });
+    const leadership = await openLeadership({ kv, partition, revision, clock: systemClock });
     closing.push(() => leadership.close());
     return { environment: await partitionEnvironment({ ...options, leadership }), release };
   } catch (error) {

@@ -15,7 +15,13 @@ import { objectOpener } from '../../disk/object/object-opener.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
 
 /** The settings in a partition's superblocks, from which a recovery describes the cluster. `partitions` lacks those that were added later. */
-const placeSchema = v.object({ cluster: v.string(), partition: integer(0), partitions: integer(1), leaseSeconds: integer(1) });
+const placeSchema = v.object({
+  cluster: v.string(),
+  partition: integer(0),
+  partitions: integer(1),
+  leaseSeconds: integer(1),
+  logEtcd: v.optional(v.string()),
+});
 
 export type PartitionPlace = v.InferOutput<typeof placeSchema>;
 

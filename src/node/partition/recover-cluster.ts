@@ -13,10 +13,11 @@ import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { BUCKETS_PREFIX, CONFIG_KEY, newPartitionKey, ROLLBACK_KEY } from '../../cluster/api/keys.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
-import { forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
+import { findHead, forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
 import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';
 import { BucketMap } from '../../cluster/partitions/bucket-map.js';
 import { createConfig } from '../../cluster/registry/changes.js';
+import { namedLogEtcd } from '../../cluster/registry/log-etcds.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
 import type { Folders } from '../../config/folders.js';
 import { findDefinition, type PoolDefinition, dataPlaces } from '../../config/pool-definition.js';
@@ -101,6 +102,14 @@ async function surveyAll(options: ClusterRecoveryOptions, first: SurveyedPartiti
   }
 }
 
+/** @throws OperatingError if the partition's log belongs into a further etcd that is unknown, or that another cluster uses for it */
+async function checkLogEtcd(kv: KeyValueStore, { place: { partition, logEtcd }, definition }: SurveyedPartition): Promise<void> {
+  if (logEtcd === undefined) return;
+  const head = await findHead(namedLogEtcd(await kv.logEtcds?.all(), logEtcd).kv, partition);
+  if (head !== undefined && head.poolId !== definition.poolId && head.epoch > 0)
+    throw new OperatingError('EEXIST', `etcd "${logEtcd}" holds partition ${partition} of another cluster of this name`);
+}
+
 /** Returns what etcd has of a partition's log, and whether the stores or this machine know a point that it lacks. */
 async function examineLog(
   options: ClusterRecoveryOptions,
@@ -128,8 +137,12 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
   progress('Looking for checkpoints in the stores…');
   const first = await survey(options, 0);
   const surveyed = await surveyAll(options, first, registry?.config.partitions ?? 0);
-  const logs = registry === undefined ? [] : await Promise.all(surveyed.map((found) => examineLog(options, found)));
-  if (registry?.config.partitions === surveyed.length && registry.rollback === undefined && !logs.some((each) => each?.lacks === true))
+  for (const found of surveyed) await checkLogEtcd(kv, found);
+  // A further etcd keeps its logs when the first one is lost.
+  const logs = await Promise.all(
+    surveyed.map(async (found) => ((registry ?? found.place.logEtcd) === undefined ? undefined : examineLog(options, found))),
+  );
+  if (registry?.config.partitions === surveyed.length && registry.rollback === undefined && logs.every((each) => each?.lacks === false))
     throw new OperatingError('EALREADY', `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`, {
       hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
     });
@@ -160,27 +173,28 @@ async function awaitStoppedNodes({ kv, found, progress }: PartitionRecovery): Pr
   }
 }
 
-/** Withdraws a cluster that was rolled back from etcd, once the stores have all that etcd has of its index. Its nodes and settings stay. */
-async function unpublish(plans: readonly PartitionPlan[], first: PartitionRecovery): Promise<void> {
-  await awaitStoppedNodes(first);
+/** Gives the stores all that only etcd has of the indexes, because the recovery erases the logs. */
+async function saveLogs(plans: readonly PartitionPlan[]): Promise<void> {
   for (const { recovery, source } of plans) {
     if (source.kind !== 'etcd') continue;
     const { definition, missingAddresses } = recovery.found;
     const lock = await takeLocalLock(recovery.folders, definition.name, 'replica');
     await saveReplica({ ...recovery, definition }, undefined, missingAddresses).finally(() => lock.close());
   }
-  await first.kv.transact([], [{ delete: CONFIG_KEY }, { delete: ROLLBACK_KEY }]);
 }
 
 /** Carries out the plan. After a failure, the whole recovery can be repeated. */
 export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<RecoveredCluster> {
   const first = must(plans[0], 'a cluster has a partition');
   const { kv, keys, found, progress } = first.recovery;
-  if (first.rolledBack) await unpublish(plans, first.recovery);
+  if (first.rolledBack) await awaitStoppedNodes(first.recovery);
+  await saveLogs(plans);
+  // The cluster's nodes and settings stay.
+  if (first.rolledBack) await kv.transact([], [{ delete: CONFIG_KEY }, { delete: ROLLBACK_KEY }]);
   const { cluster: name, leaseSeconds } = found.place;
   const write = unpublished({ kv, name });
   const map = new BucketMap({ kv, masterKey: keys?.exportMaster() });
-  await write([{ delete: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
+  await write([{ delete: ROLLBACK_KEY }, { delete: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
   const partitions: RecoveredPartition[] = [];
   const shadowed: { bucket: string; partition: number }[] = [];
   for (const [partition, { recovery, source }] of plans.entries()) {

@@ -13,9 +13,10 @@ import { EPOCH_MAX } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { prefixEnd } from '../../cluster/api/key-value.js';
-import { leaderKey, partitionPrefix } from '../../cluster/api/keys.js';
+import { leaderKey, newPartitionKey, partitionPrefix } from '../../cluster/api/keys.js';
 import { seedOperations } from '../../cluster/log/checkpoint-record.js';
 import { headKey, storedPoint, type Head } from '../../cluster/log/layout.js';
+import { assignLogEtcd } from '../../cluster/registry/log-etcds.js';
 import { encodeRecord } from '../../cluster/registry/records.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { createSuperblock } from '../../disk/identity/superblock-file.js';
@@ -28,7 +29,7 @@ import { filesOfBlobs, type RecoveryReport } from '../../pool/offline/recover-po
 import { EPOCHS_AWAY } from '../../pool/offline/recovery-disks.js';
 import { openPool } from '../../pool/open-pool.js';
 import type { Pool } from '../../pool/pool.js';
-import { unpublished } from './create-partition.js';
+import { unpublished, unpublishedLog } from './create-partition.js';
 import type { IndexSource, PartitionRecovery } from './index-source.js';
 import { takeOfflineLead } from './lead-offline.js';
 import { withWitness } from './read-partition.js';
@@ -50,9 +51,11 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   // A store that is missing now may have seen later epochs.
   const seen = Math.max(found.epoch, source.point.epoch, source.missed?.epoch ?? 0);
   const epoch = Math.max(seen + 1, Math.min(seen + EPOCHS_AWAY, EPOCH_MAX - EPOCHS_AWAY));
-  const write = unpublished({ kv, name });
+  await unpublished({ kv, name })([{ delete: leaderKey(partition) }, { delete: newPartitionKey(partition) }]);
+  await assignLogEtcd(unpublished({ kv, name }), partition, found.place.logEtcd);
+  const write = await unpublishedLog({ kv, name, partition });
   const prefix = partitionPrefix(partition);
-  await write([{ delete: leaderKey(partition) }, { delete: prefix, end: prefixEnd(prefix) }]);
+  await write([{ delete: prefix, end: prefixEnd(prefix) }]);
   const witness = before.members.find(({ role }) => role === 'witness');
   if (witness === undefined || epoch >= EPOCH_MAX)
     throw new OperatingError('EINVAL', `partition ${partition} has no witness or no epoch left`);

@@ -81,7 +81,12 @@ const STORE_COLUMNS: readonly Column<DiskReport>[] = [
 ];
 
 const ETCD_COLUMNS: readonly Column<EtcdReport>[] = [
-  { header: 'Member', cell: ({ url, error }) => <Named name={url} detail={error === null ? null : sentence(error)} /> },
+  {
+    header: 'Member',
+    cell: ({ url, label, error }) => (
+      <Named name={label === undefined ? url : `${url} (${label})`} detail={error === null ? null : sentence(error)} />
+    ),
+  },
   { header: 'State', cell: ({ online }) => <Online online={online} /> },
   { header: 'Role', cell: ({ leader }) => (leader === null ? UNKNOWN : leader ? 'Leader' : 'Follower') },
   { header: 'Version', cell: ({ version }) => version ?? UNKNOWN, wideOnly: true },

@@ -84,7 +84,8 @@ async function takeOver(partition: TestPartition, old: Pool, node: string, reboo
   const follower = reboots ? undefined : await caughtUp(partition, node);
   await put(old, INCREMENT_PUTS);
   if (reboots)
-    for (const file of await filesOf(partition, node)) await run('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0']);
+    for (const file of await filesOf(partition, node))
+      await run('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0']);
   // A follower writes its last entries to its file while the lease runs out.
   else await sleep(800);
   const startMs = performance.now();

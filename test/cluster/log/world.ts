@@ -370,7 +370,7 @@ export class World {
     const { log } = await openEtcdLog(
       { ...common, working: replica, cipher: common.ciphers.log, syncData, commitIntervalMs: 1000, voters: [{ number: 4, disk }] },
       {
-        ...{ ...common, leadership, replica, logBytesMax: LOG_BYTES_MAX, log: quiet },
+        ...{ ...common, leadership, replica, logBytesMax: () => LOG_BYTES_MAX, log: quiet },
         ...{ marks, connect: marks.connect, mergeRuns: 3, nodesReadIncrements: async () => this.#time.nowMs >= this.#upgradeMs },
         disks: { membership: this.#membership, disk: () => disk },
       },

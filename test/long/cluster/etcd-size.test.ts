@@ -45,7 +45,7 @@ async function replicaBytes(partition: TestPartition, node: string): Promise<num
 
 void t.test("etcd's size stays bounded", { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
   const etcd = await TestEtcd.start(t, { flags: ['--quota-backend-bytes', String(QUOTA_BYTES)] });
-  const partition = await TestPartition.create(t, etcd, { logBytesMax: LOG_BYTES_MAX });
+  const partition = await TestPartition.create(t, etcd, { logBytesMax: () => LOG_BYTES_MAX });
   let transactions = 0;
   const pool = await partition.lead(
     'a',

@@ -73,7 +73,7 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
 });
 
 t.test('an empty node joins from a checkpoint, with a store missing', long, async (t) => {
-  const partition = await TestPartition.create(t, etcd, { logBytesMax: 200_000, zones: ['a', 'a', 'b', 'b', 'c', 'c'] });
+  const partition = await TestPartition.create(t, etcd, { logBytesMax: () => 200_000, zones: ['a', 'a', 'b', 'b', 'c', 'c'] });
   const pool = await partition.lead('a');
   for (let number = 0; number < 100; number++) await putObject(pool, `key-${number}`, randomBytes(3000));
   await pool.close();
@@ -97,7 +97,7 @@ t.test('an empty node joins from a checkpoint, with a store missing', long, asyn
 });
 
 t.test('a full log refuses changes while checkpoints fail, and resumes', long, async (t) => {
-  const partition = await TestPartition.create(t, etcd, { logBytesMax: 300_000 });
+  const partition = await TestPartition.create(t, etcd, { logBytesMax: () => 300_000 });
   const pool = await partition.lead('a');
   for (const number of [1, 2, 3])
     partition.store(number).fault = ({ kind, key }) => (kind === 'create' && key.startsWith('checkpoints/') ? 'ENOSPC' : undefined);

@@ -45,7 +45,7 @@ export interface TestPartitionOptions {
   readonly encrypted?: boolean;
   /** One store is created for each. The default is a, b and c. */
   readonly zones?: readonly string[];
-  readonly logBytesMax?: number;
+  readonly logBytesMax?: () => number;
 }
 
 export class TestPartition {
@@ -180,6 +180,7 @@ export function intercepted(kv: KeyValueStore, before: (writes: boolean) => Prom
       return kv.transact(conditions, operations);
     },
     ...{ watch: kv.watch.bind(kv), grantLease: kv.grantLease.bind(kv), compact: kv.compact.bind(kv), endpoints: kv.endpoints.bind(kv) },
+    logEtcds: kv.logEtcds,
     isCompacted: kv.isCompacted.bind(kv),
     close: () => undefined,
   };

@@ -53,6 +53,7 @@ import {
   findTarget,
   type Target,
 } from './etcd-options.js';
+import { etcdCommands } from './etcd.js';
 import { partitionCommands } from './partition.js';
 
 const PEER_PORT = 9400;
@@ -287,9 +288,9 @@ function onlineWord({ colours }: Output, online: boolean): string {
 }
 
 function printEtcd(output: Output, members: readonly EtcdReport[]): void {
-  const rows = members.map(({ url, online, version, database_bytes: bytes, leader, error, alarms }) => {
+  const rows = members.map(({ url, label, online, version, database_bytes: bytes, leader, error, alarms }) => {
     return [
-      url,
+      label === undefined ? url : `${url} (${label})`,
       onlineWord(output, online),
       version,
       formatSize(bytes),
@@ -310,10 +311,18 @@ function print(output: Output, report: ClusterReport, partitions: readonly Parti
   if (nodes.length === 0) output.line(`No node has joined yet. On each machine, run: ostraka cluster join ${report.name} …`);
   else output.table(['NODE', 'STATE', 'ZONE', 'ADDRESS', 'S3', 'LEADS'], nodes);
   output.line();
-  const rows = partitions.map(({ number, pool, leader, ready, preferred, holders, health, used_bytes: used }) => {
+  const rows = partitions.map(({ number, pool, leader, ready, preferred, holders, health, used_bytes: used, log_etcd: etcd }) => {
     const led = leader === null ? red('none') : `${leader}${ready ? '' : ' (starting)'}`;
     const replicas = holders.map(({ node, state }) => (state === 'current' ? node : yellow(`${node} (${state})`)));
-    return [number, pool, led, preferred, replicas.join(', ') || '-', formatSize(used), healthWord(output, health)];
+    return [
+      etcd === undefined ? number : `${number} (${etcd})`,
+      pool,
+      led,
+      preferred,
+      replicas.join(', ') || '-',
+      formatSize(used),
+      healthWord(output, health),
+    ];
   });
   output.table(['PARTITION', 'POOL', 'LEADER', 'PREFERRED', 'REPLICAS', 'USED', 'HEALTH'], rows, [5]);
   for (const partition of partitions) printCopies(output, partition, `${partition.pool}, `);
@@ -471,4 +480,4 @@ Example:
     --disk 's3://big/c?endpoint=https://h3:9100' --zone h3
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400
   ostraka cluster status big`,
-}).of([init, join, status, move, partitionCommands, leave]);
+}).of([init, join, status, move, partitionCommands, etcdCommands, leave]);

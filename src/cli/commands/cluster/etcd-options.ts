@@ -74,6 +74,15 @@ export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
   };
 }
 
+/** Parses the members of a further etcd. It gets the password of the first, and so must use TLS if that does. @throws OperatingError EINVAL */
+export function memberUrls(text: string, first: EtcdSettings): string[] {
+  const scheme = first.endpoints.some((url) => url.startsWith('https:')) ? 'https' : 'http';
+  const urls = collect(text).map((each) => parseServerUrl(each, '--members', { scheme, port: ETCD_PORT }));
+  if (urls.length === 0 || urls.some(({ protocol }) => protocol !== `${scheme}:`))
+    invalid('--members', text, `Give URLs that begin with ${scheme}://, as those of the first etcd do.`);
+  return [...new Set(urls.map(({ origin }) => origin))];
+}
+
 function timeoutSecondsOf(text: string): number {
   const { usual, max } = ETCD_TIMEOUT_SECONDS;
   const seconds = Math.ceil((parseDuration(text) ?? 0) / 1000);

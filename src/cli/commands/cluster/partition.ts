@@ -41,13 +41,14 @@ const add = command('add', 'add a partition to a running cluster', {
   takes: {
     '<NAME>': 'the cluster',
     '--total <COUNT>': { about: 'add partitions until the cluster has this many (default: one more)', parse: parseTotal },
+    '--log-etcd <LABEL>': 'keep their logs in this further etcd, which "cluster etcd set" has added',
   },
   help: `
 Run this on a node, while all nodes and stores are running. New buckets go to
 the partition with the fewest, and existing ones stay where they are. A
 partition cannot be removed. An interrupted command can be repeated, and with
 --total a repetition never adds more than was asked for.`,
-  examples: ['big', 'big --total 8'],
+  examples: ['big', 'big --total 8 --log-etcd second'],
 }).action(async ({ context, folders, output, pool }, given) => {
   const cluster = (await findDefinition(folders, pool))?.cluster;
   if (cluster === undefined)
@@ -66,7 +67,7 @@ partition cannot be removed. An interrupted command can be repeated, and with
     await awaitLeaders(kv);
     for (const each of added) {
       output.progress('Adding', { state: `partition ${each}` });
-      warnings = await addPartition({ kv, partition: each, clusterKeys });
+      warnings = await addPartition({ kv, partition: each, clusterKeys, logEtcd: given.logEtcd });
       await beginAction(context, name, 'cluster-partition-add', { partition: each })('ok');
       await awaitLeaders(kv);
     }

@@ -1,0 +1,42 @@
+/**
+ * Spares the first etcd the check of the accounts that precedes each request. Partition 0 repeats the announcement of each change in the
+ * further etcds, and their partitions ask the first one only after such a notice, or when their last answer is old. An etcd that is down or
+ * full cannot take a notice, and must not prevent the revocation of a key, so partition 0 then waits until all answers have expired.
+ */
+import type { Clock } from '../../base/async/clock.js';
+import { ignoreFailure } from '../../base/errors.js';
+import type { KeyValueStore } from '../api/key-value.js';
+import { ACCOUNTS_NOTICE_KEY } from '../api/keys.js';
+import { ACCOUNTS_TRUST_MS } from '../limits.js';
+
+export class AccountNotices {
+  #last: { readonly notice: number; readonly revision: number; readonly askedMs: number } | undefined;
+
+  constructor(
+    private readonly kv: KeyValueStore,
+    private readonly partition: number,
+    private readonly clock: Pick<Clock, 'monotonicMs' | 'sleep'>,
+  ) {}
+
+  /** Partition 0 calls this after its announcement in the first etcd, and before the change. */
+  async send(): Promise<void> {
+    const { kv, clock } = this;
+    // The factor allows for clocks that run at different rates.
+    const expiredMs = clock.monotonicMs() + 2 * ACCOUNTS_TRUST_MS;
+    const used = ((await kv.logEtcds?.all()) ?? []).filter(({ partitions }) => partitions.length > 0);
+    const notice = { put: ACCOUNTS_NOTICE_KEY, value: new Uint8Array(0) };
+    const outcomes = await Promise.all(used.map((each) => each.kv.transact([], [notice]).catch(ignoreFailure)));
+    if (outcomes.includes(undefined)) await clock.sleep(Math.max(0, expiredMs - clock.monotonicMs()));
+  }
+
+  /** Returns a revision of the announcements that covers every acknowledged change. @param read asks the first etcd */
+  async revision(read: () => Promise<number>): Promise<number> {
+    const own = await this.kv.logEtcds?.of(this.partition);
+    if (own === undefined) return read();
+    const notice = (await own.transact([], [{ get: ACCOUNTS_NOTICE_KEY }])).values[0]?.[0]?.modRevision ?? 0;
+    const askedMs = this.clock.monotonicMs();
+    if (this.#last?.notice !== notice || askedMs - this.#last.askedMs >= ACCOUNTS_TRUST_MS)
+      this.#last = { notice, askedMs, revision: await read() };
+    return this.#last.revision;
+  }
+}
