@@ -55,7 +55,12 @@ export class Endpoint {
 
   /** Resolves if the member belongs to a majority, which a linearizable read proves. */
   async probe(): Promise<void> {
-    await this.call('KV/Range', { key: this.#probeKey, countOnly: true }, ETCD_PROBE_MS);
+    const token = this.#token;
+    await this.call('KV/Range', { key: this.#probeKey, countOnly: true }, ETCD_PROBE_MS).catch((thrown: unknown) => {
+      // A token names a position in etcd's own log. An etcd that was restored or emptied waits for that position, and never refuses it.
+      if (this.#token === token) this.forgetToken();
+      throw thrown;
+    });
   }
 
   /** Connects unless there is a connection. A write that follows then fails ambiguously only if the member has just failed. */
