@@ -40,6 +40,7 @@ import { markCleanStop, takeCleanStop } from './clean-stop.js';
 import { layersOf, type Layers, type PoolEnvironment } from './environment.js';
 import { DiskContents } from './jobs/disk-contents.js';
 import { JobRunner } from './jobs/jobs.js';
+import { LastPasses } from './jobs/last-passes.js';
 import { OfflineDisks } from './members/offline-disks.js';
 import { openPoolDisks, type PoolDisks } from './pool-disks.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
@@ -175,6 +176,8 @@ class PoolOpener {
     const inForce = (): Settings => wiring.pool?.settings ?? settings;
     followStoreTimeout(() => inForce().storeTimeoutMs);
     const features = new OptionalFeatures(diskSet, log);
+    const contents = new DiskContents(index, diskSet, clock, log);
+    const passes = quorum.external && (await LastPasses.resume({ index, diskSet, contents }));
     const storage = await this.#openStorage({ index, quorum, diskSet, offlineDisks }, wiring, features, inForce);
     wiring.storage = storage;
     diskSet.onChange((number, disk) => {
@@ -200,7 +203,7 @@ class PoolOpener {
       cipher: cipherFor('export', this.#options.environment),
     });
     const backUp = (): Promise<unknown> => backups.take();
-    const common = { index, working, storage, diskSet, clock, log, epoch: quorum.epoch };
+    const common = { index, working, storage, diskSet, clock, log, passes, epoch: quorum.epoch };
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
     const check = new CheckJob({ ...common, namespace, metadata, backUp, quiet: readOnly });
@@ -224,7 +227,6 @@ class PoolOpener {
     await jobs.begin();
     const members = unwritable ? undefined : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks }, sealing);
     const { services } = wiring;
-    const contents = new DiskContents(index, diskSet, clock, log);
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };

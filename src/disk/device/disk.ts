@@ -101,6 +101,8 @@ export interface Disk {
   unlink(path: string): Promise<void>;
   rename(from: string, to: string): Promise<void>;
   capacity(): Promise<Capacity>;
+  /** A store learns its used space from a listing of all its objects. A later process can continue with that result. */
+  readonly listedUsage?: { readonly known: ListedUsage | undefined; resume(usage: ListedUsage): void };
   /** Calls syncfs(2), which syncs everything written so far to this disk's file system. */
   syncAll(): Promise<void>;
   /**
@@ -119,4 +121,11 @@ export interface Disk {
   traffic?(): Traffic;
   /** Releases the lock and all descriptors. */
   close(): Promise<void>;
+}
+
+export interface ListedUsage {
+  /** It includes the changes since the listing. */
+  readonly bytes: number;
+  /** In seconds since 1970. */
+  readonly listedAt: number;
 }

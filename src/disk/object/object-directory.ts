@@ -125,6 +125,10 @@ export class ObjectDirectory implements OpenDirectory {
     return { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes) };
   }
 
+  get listedUsage(): Pick<SegmentObjects, 'known' | 'resume'> {
+    return this.#segments;
+  }
+
   /** See `Disk.tryWriting`. The object is a part that no file names, so a sweep deletes it if it stays. */
   async tryWriting(): Promise<void> {
     const key = partKey(newUuid(this.#random), 0);

@@ -54,6 +54,10 @@ export class ObjectDisk implements Disk {
     return this.#opened.capacity();
   }
 
+  get listedUsage(): ObjectDirectory['listedUsage'] {
+    return this.#opened.listedUsage;
+  }
+
   syncAll(): Promise<void> {
     return this.#opened.syncDirectory('');
   }

@@ -4,6 +4,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { ignoreFailure } from '../../base/errors.js';
+import type { ListedUsage } from '../device/disk.js';
 import { STORE_LISTING_MS, STORE_LISTINGS_MAX, STORE_RECORD_BYTES_MAX, STORE_RECOUNT_MS } from '../limits.js';
 import type { ListedPage } from './object-client.js';
 import type { Store } from './store.js';
@@ -47,6 +48,7 @@ export class SegmentObjects {
   /** The count in progress, which has reached this key. */
   #count: { bytes: number; reached: string } | undefined;
   #countedMs = -Infinity;
+  #listedAt: number | undefined;
 
   constructor(store: Store) {
     this.#store = store;
@@ -146,6 +148,16 @@ export class SegmentObjects {
     return Math.max(0, this.#usedBytes, this.#count?.bytes ?? 0);
   }
 
+  get known(): ListedUsage | undefined {
+    return this.#listedAt === undefined ? undefined : { bytes: Math.max(0, this.#usedBytes), listedAt: this.#listedAt };
+  }
+
+  resume({ bytes, listedAt }: ListedUsage): void {
+    const { clock } = this.#store;
+    [this.#usedBytes, this.#listedAt] = [bytes, listedAt];
+    this.#countedMs = clock.monotonicMs() - 1000 * Math.abs(clock.now().seconds - listedAt);
+  }
+
   async #recount(onPage: () => void): Promise<void> {
     const count = { bytes: 0, reached: '' };
     this.#count = count;
@@ -156,6 +168,7 @@ export class SegmentObjects {
         onPage();
       }
       this.#usedBytes = count.bytes;
+      this.#listedAt = this.#store.clock.now().seconds;
       this.#countedMs = this.#store.clock.monotonicMs();
     } finally {
       this.#count = undefined;

@@ -7,7 +7,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { Location, ShardPlace } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import { encodeLocationRow } from '../../index/schema/blob-rows.js';
-import { cleanStopKey, lastSearchKey } from '../../index/schema/pool-rows.js';
+import { cleanStopKey, lastPassesKey, lastSearchKey } from '../../index/schema/pool-rows.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
 import { addSearch } from '../../namespace/classes/class-walks.js';
 import { encodeLocation, MISSING, missingShards, samePlace } from '../../storage/format/location-codec.js';
@@ -98,6 +98,7 @@ function rewritten(location: Location): Repair {
     // This makes the next mount search for other records of the blob.
     tx.delete(cleanStopKey());
     tx.delete(lastSearchKey());
+    tx.delete(lastPassesKey());
     // No record names the blob's class, so the blob now counts as STANDARD. A conversion returns its data to the class of its files.
     if (tx.classes.areUsed) await addSearch(tx);
     return true;

@@ -25,7 +25,7 @@ const STEP_MS_MAX = 50;
 
 export interface MetadataAuditOptions {
   readonly quorum: Pick<QuorumLog, 'audit'>;
-  readonly working: Pick<ReadableReplica, 'discard'>;
+  readonly working: Pick<ReadableReplica, 'discard' | 'isVerified'>;
   readonly diskSet: Pick<DiskSet, 'members'>;
   readonly lineage: { inspect(disk: Disk): Promise<Inspection> };
   /** In an encrypted pool, it inspects the superblocks together with their key slots. */
@@ -114,6 +114,7 @@ export class MetadataAudit {
   }
 
   async #verifyReplicas(): Promise<void> {
+    if ((await this.#options.working.isVerified?.()) === true) return;
     const checkpoint = (): Promise<void> => (this.#stopped ? Promise.reject(new JobEnded()) : Promise.resolve());
     const pause = this.paced(checkpoint, () => this.#stopped);
     try {

@@ -12,15 +12,16 @@ import { pages } from '../../index/kv/pages.js';
 import {
   cleanStopKey,
   encodeSetting,
+  featureKey,
   isOperatorSetting,
   keepUnknownKey,
+  lastPassesKey,
   lastSearchKey,
   restoringKey,
   SETTING_ROWS_MAX,
   settingRange,
   settingsRevisionOf,
   tokensKey,
-  featureKey,
   unstatedLoansKey,
   unverifiedLoansKey,
 } from '../../index/schema/pool-rows.js';
@@ -149,6 +150,7 @@ export async function discardUnknown(index: IndexStore): Promise<boolean> {
     // Without this row, the next start searches for stranded records.
     tx.delete(cleanStopKey());
     tx.delete(lastSearchKey());
+    tx.delete(lastPassesKey());
     return true;
   });
   await index.durable(position);

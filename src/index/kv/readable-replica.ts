@@ -15,6 +15,8 @@ export interface ReplicaView {
 }
 
 export interface ReadableReplica extends WorkingReplica {
+  /** Resolves with true if a recent verification is on record. */
+  isVerified?(): Promise<boolean>;
   /**
    * Returns a row's value, in memory that the caller may keep.
    * @throws OperatingError EIO if the replica is damaged

@@ -79,11 +79,21 @@ const lastSearchSchema = v.object({
 export type LastSearch = Infer<typeof lastSearchSchema>;
 
 /** Returns undefined if the marker is absent or damaged. */
-export async function lastSearch(index: Pick<IndexStore, 'get'>): Promise<LastSearch | undefined> {
-  const value = await index.get(lastSearchKey());
-  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), lastSearchSchema), value && settingText(value));
+export async function jsonSetting<T>(
+  index: Pick<IndexStore, 'get'>,
+  key: Buffer,
+  schema: v.GenericSchema<unknown, T>,
+): Promise<T | undefined> {
+  const value = await index.get(key);
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), value && settingText(value));
   return parsed.success ? parsed.output : undefined;
 }
+
+export const lastSearch = (index: Pick<IndexStore, 'get'>): Promise<LastSearch | undefined> =>
+  jsonSetting(index, lastSearchKey(), lastSearchSchema);
+
+/** This marker holds the results of a partition's passes over all blobs and stores, as JSON (pool/jobs/last-passes.ts). */
+export const lastPassesKey = (): Buffer => settingKey('.last-passes');
 
 /** This marker exists once the index may have rows of an optional feature. */
 export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${feature}`);

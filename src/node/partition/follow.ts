@@ -11,10 +11,9 @@ import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { Follower } from '../../cluster/log/follower.js';
 import { logPoint } from '../../cluster/log/layout.js';
 import { readCheckedLog } from '../../cluster/log/rollback-check.js';
-import type { RestorableReplica } from '../../cluster/log/restore.js';
 import type { Ciphers } from '../../cluster/log/run-rows.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import { openWorkingReplica } from '../../index/sqlite/sqlite-working.js';
+import { KeptReplica } from '../../index/sqlite/kept-replica.js';
 import { currentBootId, removeWorkingFiles, workingFiles } from '../../index/sqlite/working-files.js';
 import { ensureFolder, poolPaths, type Folders } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
@@ -48,10 +47,10 @@ export function openSeenPoint({ folders, definition, log }: Pick<PartitionOnNode
 export async function openPartitionReplica(
   { folders, definition, keys, log }: Pick<PartitionOnNode, 'folders' | 'definition' | 'keys' | 'log'>,
   onFailed: (() => void) | undefined,
-): Promise<RestorableReplica> {
+): Promise<KeptReplica> {
   await ensureFolder(folders.state, false);
   const directory = replicaFolder(folders, definition);
-  return openWorkingReplica({ directory, bootId: await currentBootId(), synced: true, clock: systemClock, log, keys, onFailed });
+  return KeptReplica.open({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed });
 }
 
 /** The caller ensures that no other process uses the replica until `stop` has resolved. */
@@ -59,7 +58,7 @@ export async function followPartition(options: PartitionOnNode): Promise<Followe
   const { definition, kv, keys, log, connect = connectS3 } = options;
   const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   // A replica that fails loses its point, and the follower then restores it.
-  const openReplica = (): Promise<RestorableReplica> => openPartitionReplica(options, () => undefined);
+  const openReplica = async (): Promise<KeptReplica> => (await openPartitionReplica(options, () => undefined)).keepVerified();
   return new Follower({
     kv,
     partition,

@@ -54,6 +54,18 @@ export class DiskContents {
     return this.#known;
   }
 
+  /** The latest count, if it has taken so long that a partition's next leader should not repeat it. */
+  get lasting(): CountedContents | undefined {
+    const known = this.#known;
+    return known !== undefined && (known.countedAt - known.beganAt) * 1000 >= DISK_CONTENTS_WAIT_MS ? known : undefined;
+  }
+
+  /** Continues with the count of an earlier leader. */
+  resume(known: CountedContents): void {
+    const freshSeconds = (known.countedAt - known.beganAt) / DISK_CONTENTS_SHARE - Math.abs(this.#clock.now().seconds - known.countedAt);
+    [this.#known, this.#freshUntilMs] = [known, this.#clock.monotonicMs() + 1000 * freshSeconds];
+  }
+
   async #atMost(work: Promise<void>): Promise<void> {
     let cancel = (): void => undefined;
     const late = new Promise<void>((resolve) => {

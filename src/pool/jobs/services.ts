@@ -4,7 +4,7 @@
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { asOperatingError, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
@@ -13,7 +13,7 @@ import type { Membership } from '../../disk/identity/membership.js';
 import { Collector } from '../../durability/space/collector.js';
 import { Drain } from '../../durability/repair/drain.js';
 import { Compactor } from '../../durability/space/compaction.js';
-import { Heal } from '../../durability/repair/heal.js';
+import { Heal, type HealResult } from '../../durability/repair/heal.js';
 import { FullScrub } from '../../durability/metadata/full-scrub.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import { Convert } from '../../durability/repair/convert.js';
@@ -31,6 +31,7 @@ import { BackupRenewal, type RenewalOptions } from './backup-renewal.js';
 import { pathsOfBlobs } from './blob-paths.js';
 import { ConversionStarter } from './conversion-starter.js';
 import type { JobRunner } from './jobs.js';
+import type { LastPasses } from './last-passes.js';
 
 /** The initial delay, which lets the mount and the first reads go first. */
 const FIRST_PAUSE_MS = 3000;
@@ -42,7 +43,7 @@ const POLL_MS = 5000;
 const HEAL_RETRY_MS = 600_000;
 /** The shortest interval between heal runs during a scrub. Each run ends with a count of all blobs. */
 const HEAL_IN_SCRUB_MS = 60_000;
-/** All blobs are counted after each start and then at this interval, because segment files can vanish without any read noticing. */
+/** All blobs are counted this often, because segment files can vanish unnoticed. A pool on one machine also counts after each start. */
 const COUNT_INTERVAL_MS = 24 * 3_600_000;
 /** The delay before a failed search for stranded records is retried. The search reads all segments. */
 const SWEEP_RETRY_MS = 600_000;
@@ -60,6 +61,8 @@ export interface ServicesOptions extends Pick<RenewalOptions, 'backups' | 'exter
   readonly diskSet: DiskSet;
   readonly jobs: JobRunner;
   readonly metadata: MetadataAudit;
+  /** Only a partition of a cluster has it. */
+  readonly passes?: LastPasses | undefined;
   readonly clock: Clock;
   readonly log: Log;
   readonly epoch: number;
@@ -106,6 +109,8 @@ export class Services {
   #countWanted = false;
   /** When all blobs are to be counted in any case. */
   #countAtMs = -Infinity;
+  /** The search for sparse packs that follows a start waits for the first count. */
+  #repackPutOff = false;
   #healTriedMs = -Infinity;
   /** The last time that a blob was endangered. */
   #endangeredMs = -Infinity;
@@ -180,6 +185,7 @@ export class Services {
   }
 
   start(): void {
+    this.#resumePasses();
     this.#collector.start();
     this.#options.namespace.space.reclaimer = async () =>
       (await this.#collector.reclaim()) || ((await this.renewal.releaseNow()) && this.#collector.reclaim());
@@ -271,6 +277,8 @@ export class Services {
       await this.#attempt('starting heal', () => this.#startHeal());
       await this.#attempt('starting drain', () => this.#startDrain());
       await this.#attempt('starting a conversion', () => this.#conversion.round());
+      // The status reports a log that refuses changes.
+      if (this.#options.passes !== undefined) await this.#options.passes.save(this.#intactAt).catch(ignoreFailure);
       if (this.#damaged.size === 0) await this.#pause(POLL_MS);
       // Reports and disks come in bursts.
       await this.#pause(GATHER_MS);
@@ -302,6 +310,21 @@ export class Services {
       this.#options.log('warn', `${what} failed: ${error.message}`, { code: error.code });
       this.#failures.set(what, error);
     }
+  }
+
+  #resumePasses(): void {
+    const { passes, clock, namespace } = this.#options;
+    if (passes?.intactAt === undefined) return;
+    this.#countAtMs = clock.monotonicMs() + COUNT_INTERVAL_MS - 1000 * Math.abs(clock.now().seconds - passes.intactAt);
+    [this.#repackPutOff, namespace.metadataStore.partialDrops] = [true, 0];
+  }
+
+  /** When all blobs were found intact, unless another count is needed. */
+  get #intactAt(): number | undefined {
+    const { jobs, diskSet } = this.#options;
+    if (this.#countWanted || this.#countAtMs === -Infinity || this.#membership !== diskSet.membership) return undefined;
+    const result = jobs.history('heal')[0]?.result as HealResult | null | undefined;
+    return result?.whole === true && this.#storesOnline && !jobs.isActive('heal') ? result.countedAt : undefined;
   }
 
   async #pollScope(): Promise<void> {
@@ -386,6 +409,8 @@ export class Services {
     if (wanted && !this.#stopped) {
       await jobs.start('heal');
       this.#countAtMs = nowMs + COUNT_INTERVAL_MS;
+      if (this.#repackPutOff) this.#options.namespace.metadataStore.partialDrops = Infinity;
+      this.#repackPutOff = false;
     }
     if (requests === this.#healRequests) this.#healWanted = this.#countWanted = this.#doubtsWanted = false;
   }

@@ -21,7 +21,7 @@ import { sleep, type Teardown } from '../../support/pool.js';
 export const OBJECT_BYTES = 16;
 export const FOLDERS = 100;
 const TRANSACTION_OBJECTS = 500;
-const NAME = 'growth';
+const OPTIONS = { name: 'growth', workingFailed: () => undefined };
 const [START, END] = [partitionPrefix(0), prefixEnd(partitionPrefix(0))];
 
 interface Kept {
@@ -77,7 +77,7 @@ async function fillFolder(pool: Pool, folder: string, count: number): Promise<vo
 }
 
 async function fill(t: Teardown, objects: number, folder: string): Promise<void> {
-  const partition = await TestPartition.create(t, await TestEtcd.start(t), { name: NAME });
+  const partition = await TestPartition.create(t, await TestEtcd.start(t), OPTIONS);
   const written = meterCheckpoints(partition);
   const pool = await partition.lead('a');
   for (let number = 0; number < FOLDERS; number++) await fillFolder(pool, `folder-${number}`, objects / FOLDERS);
@@ -97,7 +97,7 @@ async function fill(t: Teardown, objects: number, folder: string): Promise<void>
 export async function filledPartition(t: Teardown, objects: number, folder: string): Promise<[TestPartition, number]> {
   if (!existsSync(join(folder, 'kept'))) await fill(t, objects, folder);
   const { definition, keys, stores, fillBytes } = deserialize(await readFile(join(folder, 'kept'))) as Kept;
-  const partition = await TestPartition.create(t, await TestEtcd.start(t), { name: NAME });
+  const partition = await TestPartition.create(t, await TestEtcd.start(t), OPTIONS);
   partition.definition = { ...definition, cluster: must(partition.definition.cluster, 'it is a partition') };
   await partition.kv.transact([], [{ delete: START, end: END }]);
   for (const { key, value } of keys) await partition.kv.transact([], [{ put: key, value }]);

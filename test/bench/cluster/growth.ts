@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { MERGE_RUNS } from '../../../src/cluster/log/limits.js';
+import { openPartitionReplica } from '../../../src/node/partition/follow.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { putObject, type TestPartition } from '../../support/cluster/partition.js';
@@ -99,8 +100,14 @@ async function takeOver(partition: TestPartition, old: Pool, node: string, reboo
 
 async function measure(t: Teardown, objects: number, folder: string): Promise<Figures> {
   const [partition, fillBytes] = await filledPartition(t, objects, folder);
+  // A node does this in the background, once a week and after a reboot.
+  const verifyFromMs = cpuMs();
+  const replica = await openPartitionReplica(partition.on('a'), () => undefined);
+  await replica.verify(() => Promise.resolve()).finally(() => replica.close());
+  const verifyMs = cpuMs() - verifyFromMs;
   let pool = await partition.lead('a');
   const figures: Figures = { 'checkpoint bytes for an object while filling': fillBytes / objects, ...(await measurePuts(partition, pool)) };
+  figures['processor µs to verify an object'] = (1000 * verifyMs) / objects;
   let turn = 0;
   for (const kind of ['failover', 'reboot']) {
     const times: number[] = [];

@@ -42,6 +42,8 @@ export async function until(what: string, holds: () => boolean | Promise<boolean
 export interface TestPartitionOptions {
   /** The name of the cluster. The default is a random one. */
   readonly name?: string;
+  /** A daemon has this. Without it, a leader verifies its whole replica before it begins, as a command does. */
+  readonly workingFailed?: () => void;
   readonly encrypted?: boolean;
   /** One store is created for each. The default is a, b and c. */
   readonly zones?: readonly string[];
@@ -117,7 +119,8 @@ export class TestPartition {
     const { revision } = await this.kv.transact([], [{ put: leaderKey(0), value: Buffer.from(JSON.stringify({ node, pid: null })) }]);
     const leadership = fencedLeadership({ kv, partition: 0, revision, clock: systemClock });
     this.#closing.push(async () => leadership.close());
-    const environment = await partitionEnvironment({ ...this.on(node, kv), leadership, logBytesMax: this.options.logBytesMax });
+    const { logBytesMax, workingFailed } = this.options;
+    const environment = await partitionEnvironment({ ...this.on(node, kv), leadership, logBytesMax, workingFailed });
     const { definition, log } = this;
     const quiet = (): void => undefined;
     const pool = await openPool({ environment, definition, log, readOnly: false, progress: quiet, onInvalidate: quiet });

@@ -1,0 +1,80 @@
+/**
+ * Carries the results of the passes over a whole partition from one leader to the next, so that a failover repeats none of them: the count
+ * of all blobs, the shards on each store, and the space that each store uses. Each result keeps its time, and expires as it would have
+ * under the old leader (I8). A change of the members voids them all.
+ */
+import * as v from 'valibot';
+import { integer, type Infer } from '../../base/data/schemas.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { encodeSetting, jsonSetting, lastPassesKey } from '../../index/schema/pool-rows.js';
+import type { DiskContents } from './disk-contents.js';
+
+const count = integer(0);
+const diskSet = v.pipe(
+  v.array(count),
+  v.transform((disks) => new Set(disks)),
+);
+const byDisk = <Value>(value: v.GenericSchema<Value>) =>
+  v.pipe(
+    v.array(v.tuple([count, value])),
+    v.transform((entries) => new Map(entries)),
+  );
+
+const passesSchema = v.object({
+  /** The version of the membership. */
+  members: count,
+  /** When all blobs were found intact, in seconds since 1970. It is absent if anything has called that into doubt since. */
+  intactAt: v.optional(count),
+  usage: byDisk(v.object({ bytes: count, listedAt: count })),
+  contents: v.optional(
+    v.object({
+      ...{ damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet },
+      disks: byDisk(v.object({ shards: count, bytes: count })),
+      codes: v.array(v.object({ storageClass: count, m: count, bytes: count, disks: diskSet })),
+      totals: v.object({ contentBytes: count, storedBytes: count, compressedBlobs: count }),
+    }),
+  ),
+});
+
+export interface LastPassesOptions {
+  readonly index: Pick<IndexStore, 'get' | 'transact'>;
+  readonly diskSet: Pick<DiskSet, 'membership' | 'members' | 'disk'>;
+  readonly contents: Pick<DiskContents, 'lasting' | 'resume'>;
+}
+
+export class LastPasses {
+  private constructor(
+    private readonly options: LastPassesOptions,
+    /** When an earlier leader found all blobs intact. */
+    readonly intactAt: number | undefined,
+  ) {}
+
+  /** It must precede the first question about a store's capacity. */
+  static async resume(options: LastPassesOptions): Promise<LastPasses> {
+    const last = await jsonSetting(options.index, lastPassesKey(), passesSchema);
+    if (last?.members !== options.diskSet.membership.version) return new LastPasses(options, undefined);
+    for (const [number, usage] of last.usage) options.diskSet.disk(number)?.listedUsage?.resume(usage);
+    if (last.contents !== undefined) options.contents.resume(last.contents);
+    return new LastPasses(options, last.intactAt);
+  }
+
+  /** Records the present results, if they have changed. */
+  async save(intactAt: number | undefined): Promise<void> {
+    const { index, diskSet: disks, contents } = this.options;
+    const usage = disks.members().flatMap(({ member, disk }) => {
+      const known = member.role === 'data' ? disk?.listedUsage?.known : undefined;
+      return known === undefined ? [] : [[member.number, known]];
+    });
+    const passes: Record<keyof Infer<typeof passesSchema>, unknown> = {
+      members: disks.membership.version,
+      intactAt,
+      usage,
+      contents: contents.lasting,
+    };
+    const value = encodeSetting(
+      JSON.stringify(passes, (_, each: unknown) => (each instanceof Map || each instanceof Set ? Array.from<unknown>(each) : each)),
+    );
+    if ((await index.get(lastPassesKey()))?.equals(value) !== true) await index.transact((tx) => tx.put(lastPassesKey(), value));
+  }
+}
