@@ -484,6 +484,8 @@ export interface Operations {
       problems: ReadonlyArray<string>;
       etcd: ReadonlyArray<{
         url: string;
+        /** Only a member of a further etcd has it. */
+        label?: string;
         online: boolean;
         error: string | null;
         version: string | null;
@@ -519,6 +521,8 @@ export interface Operations {
         pid: number | null;
         /** The node that `ostraka cluster move` chose. */
         preferred: string | null;
+        /** The label of the further etcd that holds the partition's log, if one does. */
+        log_etcd?: string;
         /** The nodes that have or should have a replica of the partition's index. */
         holders: ReadonlyArray<{
           node: string;
