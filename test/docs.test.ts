@@ -6,7 +6,7 @@ import { packageRoot } from '../src/base/package-root.js';
 import { referencePages } from '../src/packaging/reference.js';
 import { listFiles, readSource, readSources, type Source } from './support/sources.js';
 
-const MANUAL_BYTES_MAX = 530_000;
+const MANUAL_BYTES_MAX = 560_000;
 const LINE_LENGTH_MAX = 140;
 const FOLDERS = ['docs', 'src', 'test', 'native'];
 

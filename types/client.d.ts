@@ -3689,7 +3689,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. */
+      /** It is present in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -3723,7 +3723,7 @@ export interface Operations {
     answer: {
       items: ReadonlyArray<{
         bucket: string;
-        /** It is present in a cluster. */
+        /** It is present in a cluster. For a split bucket it is the primary partition. */
         partition?: number;
         /** The directory's path from the root of the pool, or null if the index is damaged. */
         path: string | null;
@@ -3758,7 +3758,29 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. */
+      ranges?: ReadonlyArray<{
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        partition: number;
+      }>;
+      /** Null unless a move is unfinished. */
+      move?: {
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        to: number;
+        /** The objects, older versions and parts that have moved. */
+        files: number;
+        /** Why the last step has failed. It is tried again. */
+        error: {
+          code: string;
+          message: string;
+        } | null;
+      } | null;
+      /** It is present in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -3825,7 +3847,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. */
+      /** It is present in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -3859,7 +3881,7 @@ export interface Operations {
     };
     answer: {
       bucket: string;
-      /** It is present in a cluster. */
+      /** It is present in a cluster. For a split bucket it is the primary partition. */
       partition?: number;
       /** The directory's path from the root of the pool, or null if the index is damaged. */
       path: string | null;
@@ -3882,6 +3904,105 @@ export interface Operations {
         bypass: "admins" | "owner";
       } | null;
       public: "yes" | "objects" | "no";
+    };
+  };
+  /** Show the partitions of a bucket's keys, and the progress of its move. */
+  'bucket-ranges': {
+    request: {
+      name: string;
+    };
+    answer: {
+      bucket: string;
+      ranges: ReadonlyArray<{
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        partition: number;
+      }>;
+      /** Null unless a move is unfinished. */
+      move: {
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        to: number;
+        /** The objects, older versions and parts that have moved. */
+        files: number;
+        /** Why the last step has failed. It is tried again. */
+        error: {
+          code: string;
+          message: string;
+        } | null;
+      } | null;
+    };
+  };
+  /** Start to move a bucket to another partition. */
+  'bucket-move': {
+    request: {
+      name: string;
+      to: number;
+      /** Moves only the range that holds this key. */
+      at?: string;
+    };
+    answer: {
+      bucket: string;
+      ranges: ReadonlyArray<{
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        partition: number;
+      }>;
+      /** Null unless a move is unfinished. */
+      move: {
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        to: number;
+        /** The objects, older versions and parts that have moved. */
+        files: number;
+        /** Why the last step has failed. It is tried again. */
+        error: {
+          code: string;
+          message: string;
+        } | null;
+      } | null;
+    };
+  };
+  /** Start to move the later keys of a bucket's range to another partition. */
+  'bucket-split': {
+    request: {
+      name: string;
+      to?: number;
+      /** The first key to move. The default halves the largest range. */
+      at?: string;
+    };
+    answer: {
+      bucket: string;
+      ranges: ReadonlyArray<{
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        partition: number;
+      }>;
+      /** Null unless a move is unfinished. */
+      move: {
+        /** The first key. */
+        start: string;
+        /** The first key after the range, or null for none. */
+        end: string | null;
+        to: number;
+        /** The objects, older versions and parts that have moved. */
+        files: number;
+        /** Why the last step has failed. It is tried again. */
+        error: {
+          code: string;
+          message: string;
+        } | null;
+      } | null;
     };
   };
   /** Find the bucket and key of the path `rest` below the directory `ino`; the path need not exist. */

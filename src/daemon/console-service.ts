@@ -77,7 +77,11 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       partition: front?.serving(isDelegate ? OPERATOR_SERVICE : 'console', 'http://console'),
       others: front?.others,
       pool: definition.name,
-      namespace: pool.namespace,
+      namespace: {
+        paths: pool.namespace.paths,
+        snapshots: pool.namespace.snapshots,
+        objects: front?.ranges.store ?? pool.namespace.objects,
+      },
       encrypted,
       clock: systemClock,
       random: systemRandom,
@@ -122,7 +126,10 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       share: ({ keyId, web }, wanted) => {
         const signer = web === undefined ? { accessKey: keyId } : { accessKey: web.claims.keyId, sessionToken: web.text };
         const local = (): Promise<unknown> =>
-          shareObject({ store: pool.namespace.objects, server: s3.report, clock: systemClock }, { ...wanted, ...signer });
+          shareObject(
+            { store: front?.ranges.store ?? pool.namespace.objects, server: s3.report, clock: systemClock },
+            { ...wanted, ...signer },
+          );
         return (front?.control(table.parse({ verb: 'share', ...wanted, ...signer }), local) ?? local()).catch(concealExistence);
       },
       forward: front && ((request, signer, target) => front.forward(request, signer, target, region())),

@@ -15,7 +15,6 @@ import { ControlAudit } from '../admin/api/control-audit.js';
 import type { Service } from '../admin/api/host.js';
 import type { Call } from '../admin/api/operation.js';
 import { Tasks } from '../admin/api/paged-task.js';
-import type { OperationTable } from '../admin/api/table.js';
 import { openWhenFree } from '../admin/client/pool-status.js';
 import { checkNewDisk } from '../admin/disks/new-disk.js';
 import { operations } from '../admin/operations.js';
@@ -37,8 +36,7 @@ import type { StatusReport } from '../monitoring/api/status-report.js';
 import { AuditLog } from '../monitoring/audit/audit-log.js';
 import { reportPool, reportSnapshots, reportUnwritten } from '../monitoring/status/pool-report.js';
 import { templatesOf } from '../node/growth/template.js';
-import type { PartitionFront } from '../node/partition/front.js';
-import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
+import { nativeEnvironment } from '../pool/environment.js';
 import { pathsOf } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
@@ -47,33 +45,10 @@ import { SERVE } from '../process/launch.js';
 import { loopDelay, measureLoop } from '../process/loop-delay.js';
 import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
 import { Monitoring } from './monitoring.js';
-import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
-import { S3Service, type S3ServiceOptions } from './s3-service.js';
+import { MountSession, warnUnlessWritten } from './mount-session.js';
+import type { DaemonOptions, HandedOver } from './options.js';
+import { S3Service } from './s3-service.js';
 import { createSchedules, type Schedules } from './schedules.js';
-
-export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOptions, 'sharedS3Settings' | 'listeners'> {
-  /** Without a mount: the verb of the command for which the pool is opened. */
-  readonly work?: string | undefined;
-  /** Whether `start` fails if S3 is enabled and its server cannot start. */
-  readonly needsS3?: boolean;
-  /** Called if the working replica fails. The next daemon builds a new one. */
-  readonly workingFailed?: () => void;
-  readonly progress: (text: string) => void;
-  /** Connects a partition with the rest of its cluster. */
-  readonly front?: PartitionFront | undefined;
-  /** The environment of a partition. The default is that of a pool on this machine. */
-  readonly environment?: PoolEnvironment;
-  /** The default is the table of all operations. */
-  readonly table?: OperationTable;
-}
-
-/** A mount that waits for the next daemon. */
-export interface HandedOver {
-  /** The FUSE connection, with no request in progress. Undefined if nothing is mounted; the next daemon then starts as the first did. */
-  readonly connection: number | undefined;
-  /** The command that starts the next daemon: program, options and main module. */
-  readonly command: readonly string[];
-}
 
 export class Daemon {
   /** Resolves when the daemon has stopped serving and the pool begins to close. */
@@ -148,8 +123,9 @@ export class Daemon {
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
-    const store = pool.namespace.objects;
-    store.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
+    const { objects, rangeParts: parts } = pool.namespace;
+    const store = this.#options.front?.wholeStore({ parts, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;
+    objects.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = (this.#audit = new AuditLog({
       folder: paths.audit,
       cipher: cipherFor('audit', options.environment),
@@ -178,7 +154,12 @@ export class Daemon {
     const durable = (): Promise<void> => pool.index.durable();
     const ofPeer = { connection: AbortSignal.abort(), caller: undefined };
     await front?.serveLoans(pool);
-    await front?.attach({ store, durable, templates: templatesOf(pool), control: (sent) => local({ ...table.parse(sent), ...ofPeer }) });
+    await front?.attach({
+      store: objects,
+      durable,
+      templates: templatesOf(pool),
+      control: (sent) => local({ ...table.parse(sent), ...ofPeer }),
+    });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.

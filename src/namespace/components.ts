@@ -43,6 +43,7 @@ import { lockGuard } from './transactions/lock-guard.js';
 import { WriteBack } from './write/write-back.js';
 import { Xattrs } from './tree/xattrs.js';
 import { PoolLoans } from './loans/pool-loans.js';
+import type { RangeParts } from './ranges/parts.js';
 
 /** The window buffers that stay allocated while little is written. */
 const WINDOWS_KEPT = 1;
@@ -82,6 +83,7 @@ export interface Components {
   readonly paths: PoolPaths;
   readonly classes: PoolClasses;
   readonly loans: PoolLoans;
+  readonly rangeParts: RangeParts;
   readonly rollbacks: PoolRollbacks;
 }
 
@@ -140,6 +142,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
   const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
+  const loans = new PoolLoans({ ...rewriting, changes, log, checkWritable, readOnly: options.readOnly });
   return {
     objects,
     outbox,
@@ -147,7 +150,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
-    loans: new PoolLoans({ ...rewriting, changes, log, checkWritable, readOnly: options.readOnly }),
+    loans,
+    rangeParts: { ...common, ...parts, objects, outbox, loans, quotas },
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
     lockedFiles,
     linkedLocks,

@@ -245,3 +245,15 @@ export const LOAN_ROUND_MS = 1000;
 export const LOAN_POLL_MS = 60_000;
 /** The lost loans that are handled at a time, in one transaction. More appear when these are repaired or given up. */
 export const LOST_LOANS_MAX = 1000;
+/** A move and a copy to a replication target look this often whether the other has finished with a key. */
+export const FROZEN_POLL_MS = 20;
+/** In the size of a step of a move, this much data, which has four extents, counts like a file. An upload counts like many files. */
+export const MOVE_WEIGHT_BYTES = 32 * MiB;
+export const MOVE_UPLOAD_WEIGHT = 20;
+/** One message of a move has at most this many records, and ends after this many bytes of inline data and attributes. */
+export const MOVE_BATCH_RECORDS = 2048;
+export const MOVE_BATCH_BYTES = 1 * MiB;
+/** The middle of a range is found among this many evenly spaced keys, or at least half as many. */
+export const MIDDLE_SAMPLES = 1024;
+/** The files that one transaction removes after they have moved. */
+export const MOVE_REMOVALS = 64;

@@ -10,12 +10,8 @@ import { type Committed, readOnlyError } from '../index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
 import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
-import type { Activity } from './api/activity.js';
-import { type Pins } from '../base/data/pins.js';
 import { classOf } from '../index/schema/class-rows.js';
 import { isBlobDeleted } from './content/deleted-blobs.js';
-import { type NamespaceTakeover } from './files/takeover.js';
-import { type MetadataStore } from './transactions/metadata-store.js';
 import type { Quota } from './transactions/quotas.js';
 import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from './api/modes.js';
 import type {
@@ -31,22 +27,15 @@ import type {
   OpenPlace,
   RenameFlags,
 } from './api/namespace.js';
-import type { PathStore } from './api/path-store.js';
-import type { ReplicaStore } from './api/replicas.js';
-import type { SnapshotStore } from './api/snapshots.js';
-import type { Rollbacks } from './api/rollback.js';
-import type { PoolClasses } from './classes/pool-classes.js';
 import { createComponents, type Components } from './components.js';
 import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
-import type { PoolObjects } from './objects/pool-objects.js';
-import { type Packer } from './packing/packer.js';
 import { placementOf, type Placement } from './read/placement.js';
 import type { ReadResult } from './read/reader.js';
 import type { QuotaKeeper, QuotaLimits } from './tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from './recovery.js';
-import { type Space, statusOf } from './content/space.js';
-import type { Locker } from './locks/locker.js';
+import { statusOf } from './content/space.js';
+import { PublicComponents } from './public-components.js';
 
 /** The pauses before each request to the kernel to forget a file whose size it has wrong. */
 const FORGET_AFTER_MS = [5, 50, 500];
@@ -59,62 +48,16 @@ export interface NamespaceStatus extends Counters {
   readonly pinnedBlobs: number;
 }
 
-export class PoolNamespace implements Namespace {
-  /** The durability services change rows through the store, and respect the readers' pins. */
-  readonly metadataStore: MetadataStore;
-  readonly pins: Pins;
-  readonly loans: Components['loans'];
-  readonly kept: Components['kept'];
-  readonly lostExtents: Components['lostExtents'];
-  readonly oldState: Components['oldState'];
-  readonly packer: Packer;
-  /** Callers use it to wait until quota counting has finished; `setQuota` and `clearQuota` change quotas. */
-  readonly quotas: QuotaKeeper;
-  readonly ownerQuotas: Components['ownerQuotas'];
-  /** Tells the durability services how busy the pool is. */
-  readonly activity: Activity;
-  /** Used by a daemon that takes a mount over. */
-  readonly takeover: NamespaceTakeover;
-  readonly space: Space;
-  /** The same files, addressed by bucket and key. */
-  readonly objects: PoolObjects;
-  readonly outbox: Components['outbox'];
-  /** The same files, addressed by path. */
-  readonly paths: PathStore;
-  readonly snapshots: SnapshotStore;
-  readonly replicas: ReplicaStore;
-  readonly locker: Locker;
-  readonly classes: PoolClasses;
-  readonly rollbacks: Rollbacks;
+export class PoolNamespace extends PublicComponents implements Namespace {
   readonly #options: NamespaceOptions;
   readonly #components: Components;
   #closing = false;
 
   constructor(options: NamespaceOptions) {
+    const components = createComponents(options, { stopped: () => this.#closing, checkWritable: () => this.#checkWritable() });
+    super(components);
     this.#options = options;
-    this.#components = createComponents(options, { stopped: () => this.#closing, checkWritable: () => this.#checkWritable() });
-    ({
-      metadataStore: this.metadataStore,
-      activity: this.activity,
-      objects: this.objects,
-      outbox: this.outbox,
-      paths: this.paths,
-      snapshots: this.snapshots,
-      replicas: this.replicas,
-      locker: this.locker,
-      classes: this.classes,
-      rollbacks: this.rollbacks,
-      pins: this.pins,
-      loans: this.loans,
-      kept: this.kept,
-      lostExtents: this.lostExtents,
-      oldState: this.oldState,
-      packer: this.packer,
-      quotas: this.quotas,
-      ownerQuotas: this.ownerQuotas,
-      space: this.space,
-      takeover: this.takeover,
-    } = this.#components);
+    this.#components = components;
   }
 
   /**

@@ -22,6 +22,7 @@ import type { NamespaceOptions } from './options.js';
 import { PoolNamespace } from './pool-namespace.js';
 import type { ReadResult } from './read/reader.js';
 import type { OldTree } from './snapshots/old-state.js';
+import { checkNotSplit } from './tree/replica-directories.js';
 
 type Room = (entry: DirectoryEntry) => boolean;
 
@@ -30,8 +31,8 @@ class ServedNamespace extends PoolNamespace {
     return this.metadataStore.replicas.changing !== undefined;
   }
 
-  get #hasReplicas(): boolean {
-    return this.metadataStore.replicas.size > 0;
+  get #isGuarded(): boolean {
+    return this.metadataStore.hasReadOnlyTrees;
   }
 
   /** @throws ReplicaError */
@@ -43,6 +44,7 @@ class ServedNamespace extends PoolNamespace {
     );
     return when(replica, (found) => {
       if (found !== undefined) throw new ReplicaError();
+      return metadataStore.splitBuckets.size === 0 ? undefined : checkNotSplit(metadataStore, ino);
     });
   }
 
@@ -114,7 +116,7 @@ class ServedNamespace extends PoolNamespace {
   }
 
   override open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
-    if (!this.#hasReplicas) return super.open(ino, flags, caller);
+    if (!this.#isGuarded) return super.open(ino, flags, caller);
     if (opensForWrite(flags) || truncatesOnOpen(flags)) return when(this.#checkOutside(ino), () => super.open(ino, flags, caller));
     return when(this.oldState.treeOf(ino), (tree) => (tree ? this.#openOld(tree, ino, flags, caller) : super.open(ino, flags, caller)));
   }
@@ -159,7 +161,7 @@ class ServedNamespace extends PoolNamespace {
   }
 
   override setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
-    if (!this.#hasReplicas) return super.setattr(ino, change, caller, handle);
+    if (!this.#isGuarded) return super.setattr(ino, change, caller, handle);
     // The kernel repeats the times of a file that has lost a name outside the replica. The guard refuses them if they differ.
     const repeatsTimes =
       change.ctime !== undefined && [change.size, change.mode, change.uid, change.gid, change.atime].every((field) => field === undefined);
@@ -171,11 +173,11 @@ class ServedNamespace extends PoolNamespace {
   }
 
   override rmdir(parent: Ino, name: string): Awaitable<void> {
-    return this.#hasReplicas ? this.#inDirectory(parent, () => super.rmdir(parent, name)) : super.rmdir(parent, name);
+    return this.#isGuarded ? this.#inDirectory(parent, () => super.rmdir(parent, name)) : super.rmdir(parent, name);
   }
 
   override rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {
-    if (!this.#hasReplicas) return super.rename(parent, name, newParent, newName, flags);
+    if (!this.#isGuarded) return super.rename(parent, name, newParent, newName, flags);
     return this.#inDirectory(parent, () => this.#inDirectory(newParent, () => super.rename(parent, name, newParent, newName, flags)));
   }
 
@@ -201,7 +203,7 @@ class ServedNamespace extends PoolNamespace {
     flags: number,
     caller: Caller,
   ): Promise<{ attributes: Attributes; handle: Handle }> {
-    if (this.#hasReplicas) await this.#checkOutside(parent);
+    if (this.#isGuarded) await this.#checkOutside(parent);
     return super.createUnnamed(parent, mode, flags, caller);
   }
 }

@@ -4,6 +4,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { about, count, texts, type Infer, flag, text } from '../../base/data/schemas.js';
 import type { Log } from '../../base/log.js';
 import type { ClusterReport } from '../../cluster/api/cluster-report.js';
+import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import type { ConsoleSettings } from '../../config/console-settings.js';
 import type { S3Settings, WebsiteSettings } from '../../config/s3-settings.js';
 import type { Mount } from '../../frontend/api/mount.js';
@@ -84,6 +85,11 @@ export interface WholeCluster {
 /** The rest of a cluster, as one partition sees it. */
 export interface RestOfCluster {
   readonly partition: number;
+  readonly ranges: Pick<BucketRanges, 'status' | 'move' | 'split'>;
+  /** @throws OperatingError ENOENT unless the cluster has this partition */
+  existing(partition: number): number;
+  /** Returns the partitions that have a leader, the one with the fewest buckets and ranges first. */
+  byLoad(): Promise<number[]>;
   /** Lists the buckets that a user owns in the other partitions. */
   bucketsOf(user: string): Promise<string[]>;
 }

@@ -20,6 +20,7 @@ import { type Parsed, operation } from '../api/operation.js';
 import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
 import { lookUp } from '../api/paths.js';
 import type * as BucketAccess from './bucket-access.js';
+import { rangeOperations, rangesReport, rangesReportSchema } from './ranges.js';
 import { type BucketReport, bucketReportSchema, bucketAccessReportSchema } from './reports.js';
 
 const retentionSchema = v.strictObject({
@@ -138,7 +139,7 @@ async function bucketReports(host: Host, buckets: readonly Bucket[]): Promise<Bu
     const path = paths.get(directory);
     return {
       bucket: name,
-      partition: host.cluster?.partition,
+      partition: host.pool.namespace.metadataStore.splitBuckets.get(directory)?.primary ?? host.cluster?.partition,
       path: path === undefined ? null : `/${toText(path)}`,
       owner: owner === NO_OWNER ? null : owner,
       published: !madeDirectory,
@@ -177,7 +178,8 @@ export const bucketOperations = [
     route: {
       merge(pages, { after }) {
         const { items, next } = pageOf(
-          pages.flatMap((page) => page.items),
+          // Each partition of a split bucket lists it.
+          [...new Map(pages.flatMap((page) => page.items).map((report) => [report.bucket, report])).values()],
           ({ bucket }) => bucket,
           after,
           (report) => report,
@@ -196,12 +198,18 @@ export const bucketOperations = [
     access: 'console',
     changes: false,
     request: { name: text },
-    answer: v.object({ ...bucketReportSchema.entries, ...bucketAccessReportSchema.entries, uploads: v.optional(uploadsSummarySchema) }),
+    answer: v.object({
+      ...v.partial(rangesReportSchema).entries,
+      ...bucketReportSchema.entries,
+      ...bucketAccessReportSchema.entries,
+      uploads: v.optional(uploadsSummarySchema),
+    }),
     route: byName,
     async run(host, { name }) {
       const bucket = bucketNamed(host.store, name);
       const uploads = summariseUploads([(await host.store.uploads.totals()).get(bucket.directory)]);
-      return { ...(await bucketReport(host, bucket)), ...(await bucketAccess()).accessReport(host, bucket), uploads };
+      const ranges = host.cluster && (await rangesReport(host, name));
+      return { ...ranges, ...(await bucketReport(host, bucket)), ...(await bucketAccess()).accessReport(host, bucket), uploads };
     },
   }),
   operation({
@@ -226,4 +234,5 @@ export const bucketOperations = [
     audit: { fields: ['name', 'keepFiles'] },
     run: (host, { name, keepFiles }) => deleteBucket(host, name, keepFiles),
   }),
+  ...rangeOperations,
 ];

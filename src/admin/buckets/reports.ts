@@ -5,7 +5,7 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 
 export const bucketReportSchema = v.object({
   bucket: text,
-  partition: about('It is present in a cluster.', v.optional(count)),
+  partition: about('It is present in a cluster. For a split bucket it is the primary partition.', v.optional(count)),
   path: about("The directory's path from the root of the pool, or null if the index is damaged.", v.nullable(text)),
   owner: about('Null if the bucket belongs to no user.', v.nullable(text)),
   published: about('The bucket was created for an existing directory.', flag),

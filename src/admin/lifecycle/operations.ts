@@ -34,7 +34,7 @@ export const lifecycleOperations = [
     changes: false,
     request: { withUploads: about('Also lists those whose uploads can expire.', v.optional(flag)) },
     answer: texts,
-    route: { merge: (lists) => lists.flat().sort() },
+    route: { merge: (lists) => [...new Set(lists.flat())].sort() },
     run: ({ lifecycle }, { withUploads }) => lifecycle.buckets(withUploads === true),
   }),
   operation({

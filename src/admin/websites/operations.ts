@@ -36,7 +36,7 @@ export const websiteOperations = [
     changes: false,
     request: {},
     answer: texts,
-    route: { merge: (lists) => lists.flat().sort() },
+    route: { merge: (lists) => [...new Set(lists.flat())].sort() },
     run: ({ store }) => store.buckets.all().flatMap(({ name, settings }) => (settings.has(WEBSITE_SETTING) ? name : [])),
   }),
   operation({

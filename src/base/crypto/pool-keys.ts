@@ -8,7 +8,18 @@ export const KEY_BYTES = 32;
 
 /** Each use has keys of its own. These names are part of the on-disk format. */
 export type KeyPurpose =
-  'blob' | 'log' | 'replica' | 'export' | 'audit' | 'mount-state' | 'key-slots' | 'partition' | 'bucket-map' | 'backup' | 'alerts';
+  | 'blob'
+  | 'log'
+  | 'replica'
+  | 'export'
+  | 'audit'
+  | 'mount-state'
+  | 'key-slots'
+  | 'partition'
+  | 'bucket-map'
+  | 'bucket-layout'
+  | 'backup'
+  | 'alerts';
 
 const NO_SALT = new Uint8Array(0);
 

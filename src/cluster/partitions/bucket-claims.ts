@@ -7,11 +7,11 @@ import { Mutex } from '../../base/async/mutex.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
-import type { Buckets } from '../../namespace/api/object-store.js';
+import { ObjectError, type Buckets } from '../../namespace/api/object-store.js';
 import type { BucketNames } from '../../namespace/objects/bucket-store.js';
 import type { StoredValue } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
-import { partitionIn, type BucketMap } from './bucket-map.js';
+import { hasLayout, partitionIn, type BucketMap } from './bucket-map.js';
 
 export interface BucketClaimsOptions {
   readonly map: BucketMap;
@@ -54,7 +54,7 @@ export class BucketClaims implements BucketNames {
         const key = map.keyOf(name) ?? '';
         const entry = entries.get(key);
         entries.delete(key);
-        if (entry !== undefined && partitionIn(entry) === leadership.partition) continue;
+        if (entry !== undefined && (hasLayout(entry) || partitionIn(entry) === leadership.partition)) continue;
         await this.#claim(name).catch((error: unknown) => {
           if (!(error instanceof Misdirected)) throw error;
           log('error', `a bucket is hidden by one of the same name in partition ${error.partition}`, { bucket: name });
@@ -74,6 +74,7 @@ export class BucketClaims implements BucketNames {
       if ((await leadership.transact([put], [{ key, modRevision: entry?.modRevision ?? 0 }])).succeeded) return;
       entry = await map.entryOf(name);
       if (entry !== undefined && partitionIn(entry) !== leadership.partition) throw new Misdirected(name, partitionIn(entry));
+      if (entry !== undefined && hasLayout(entry)) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
     }
   }
 
@@ -88,6 +89,7 @@ export class BucketClaims implements BucketNames {
   async #remove(entry: StoredValue): Promise<void> {
     const { leadership } = this.options;
     const { key, modRevision } = entry;
-    if (partitionIn(entry) === leadership.partition) await leadership.transact([{ delete: key }], [{ key, modRevision }]);
+    if (partitionIn(entry) === leadership.partition && !hasLayout(entry))
+      await leadership.transact([{ delete: key }], [{ key, modRevision }]);
   }
 }

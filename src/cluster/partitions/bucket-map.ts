@@ -1,12 +1,16 @@
-/** The map in etcd that assigns each bucket to a partition, and the copy of it that a router follows. */
+/** The map in etcd that assigns each bucket to its partitions, and the copy of it that a router follows. */
 import { Buffer } from 'node:buffer';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { cipherFor, type MessageCipher } from '../../base/crypto/message-cipher.js';
 import { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { isSplit, layoutSchema, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { toBytes } from '../../namespace/objects/keys.js';
 import type { ClusterView } from '../api/cluster-view.js';
 import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
 import { BUCKETS_PREFIX } from '../api/keys.js';
+import { decodeRecord, encodeRecord } from '../registry/records.js';
 import { partitionsOf } from '../registry/registry.js';
 import { MAP_PAGE_ENTRIES, MAP_RETRY_MS } from './limits.js';
 
@@ -18,19 +22,52 @@ export interface BucketMapOptions {
 
 /** What a router asks. The answers may be out of date, since a leader redirects a request for a bucket of another partition. */
 export interface BucketLocator {
-  partitionOf(bucket: string): number | undefined;
+  /** Without a key, it returns the bucket's primary partition. */
+  partitionOf(bucket: string, key?: string): number | undefined;
   /** Returns the partition for a request that names no known bucket: the one with the fewest buckets for a new one, or else any. */
   choose(view: Pick<ClusterView, 'leaderOf' | 'partitions'>, creates: boolean): number;
 }
 
-export const partitionIn = ({ value }: StoredValue): number => Number(value.toString());
+/** Returns the primary partition. */
+export const partitionIn = ({ value }: StoredValue): number => Number.parseInt(value.toString('latin1', 0, 8), 10);
+/** The layout of a split bucket follows on a second line. */
+export const hasLayout = ({ value }: StoredValue): boolean => value.includes('\n');
 
 /** Reads the map. */
 export class BucketMap {
   readonly #keys: PoolKeys | undefined;
+  readonly #cipher: MessageCipher | undefined;
 
   constructor(readonly options: BucketMapOptions) {
     this.#keys = options.masterKey && new PoolKeys(options.masterKey);
+    this.#cipher = cipherFor('bucket-layout', { keys: this.#keys, random: systemRandom });
+  }
+
+  /** Returns undefined unless the bucket is split. @throws OperatingError EBADMSG */
+  layoutIn(entry: StoredValue): Layout | undefined {
+    if (!hasLayout(entry)) return undefined;
+    const stored = Buffer.from(entry.value.subarray(entry.value.indexOf('\n') + 1));
+    const value = this.#cipher === undefined ? stored : (this.#cipher.unseal(stored, Buffer.from(entry.key)) ?? Buffer.alloc(0));
+    return decodeRecord(layoutSchema, { ...entry, value });
+  }
+
+  /** A layout names keys, so an encrypted cluster seals it (I13). */
+  encode(layout: Layout): Buffer {
+    if (!isSplit(layout)) return Buffer.from(String(layout.primary));
+    const plain = encodeRecord(layout);
+    return Buffer.concat([
+      Buffer.from(`${layout.primary}\n`),
+      this.#cipher?.seal(plain, Buffer.from(this.keyOf(layout.name) ?? '')) ?? plain,
+    ]);
+  }
+
+  /** Sorts partitions by how many buckets and ranges they have, the emptiest first. */
+  async byLoad(partitions: readonly number[]): Promise<number[]> {
+    const counts = new Map<number, number>();
+    for (const entry of (await this.readAll()).entries)
+      for (const { partition } of this.layoutIn(entry)?.ranges ?? [{ partition: partitionIn(entry) }])
+        counts.set(partition, (counts.get(partition) ?? 0) + 1);
+    return [...partitions].sort((a, b) => (counts.get(a) ?? 0) - (counts.get(b) ?? 0));
   }
 
   /** Returns the key of a bucket's entry, which in an encrypted cluster does not reveal the name (I13), or undefined if it can have none. */
@@ -68,11 +105,14 @@ export class BucketMap {
 export class WatchedBuckets extends BucketMap implements BucketLocator {
   readonly #closed = new AbortController();
   readonly #partitions = new Map<string, number>();
+  readonly #layouts = new Map<string, Layout>();
   readonly #counts = new Map<number, number>();
   #revision = 0;
 
-  partitionOf(bucket: string): number | undefined {
-    return this.#partitions.get(this.keyOf(bucket) ?? '');
+  partitionOf(bucket: string, key = ''): number | undefined {
+    const entry = this.keyOf(bucket) ?? '';
+    const layout = this.#layouts.get(entry);
+    return layout === undefined ? this.#partitions.get(entry) : ownerOf(layout, toBytes(key));
   }
 
   choose(view: Pick<ClusterView, 'leaderOf' | 'partitions'>, creates: boolean): number {
@@ -90,8 +130,9 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
   async load(): Promise<void> {
     const { entries, revision } = await this.readAll();
     this.#partitions.clear();
+    this.#layouts.clear();
     this.#counts.clear();
-    for (const entry of entries) this.#set(entry.key, partitionIn(entry));
+    for (const entry of entries) this.#set(entry.key, entry);
     this.#revision = revision;
   }
 
@@ -103,7 +144,7 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
         if (failures > 0) await this.load();
         for await (const changes of this.options.kv.watch(BUCKETS_PREFIX, prefixEnd(BUCKETS_PREFIX), this.#revision + 1, signal)) {
           failures = 0;
-          for (const change of changes) this.#set(change.key, change.deleted ? undefined : partitionIn(change));
+          for (const change of changes) this.#set(change.key, change.deleted ? undefined : change);
         }
       } catch (thrown) {
         const { message } = asOperatingError(thrown);
@@ -112,7 +153,10 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
       }
   }
 
-  #set(key: string, partition: number | undefined): void {
+  #set(key: string, entry: StoredValue | undefined): void {
+    const [partition, layout] = [entry && partitionIn(entry), entry && this.layoutIn(entry)];
+    if (layout === undefined) this.#layouts.delete(key);
+    else this.#layouts.set(key, layout);
     const before = this.#partitions.get(key);
     if (before !== undefined) this.#counts.set(before, this.#count(before) - 1);
     if (partition === undefined) this.#partitions.delete(key);

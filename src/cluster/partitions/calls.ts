@@ -35,8 +35,8 @@ export interface CallServer {
 }
 
 /** @throws OperatingError if the socket cannot be created */
-export async function serveCalls<M extends Methods<M>>(path: string, methods: M, log: Log): Promise<CallServer> {
-  const [sockets, running, slots] = [new Set<Socket>(), new Background(log), new Semaphore(CALLS_MAX)];
+export async function serveCalls<M extends Methods<M>>(path: string, methods: M, log: Log, callsMax = CALLS_MAX): Promise<CallServer> {
+  const [sockets, running, slots] = [new Set<Socket>(), new Background(log), new Semaphore(callsMax)];
   const answer = async ({ name, argument }: { name: keyof M; argument: never }): Promise<Answer> => {
     try {
       if (!server.listening) return { again: true };
@@ -99,6 +99,8 @@ export class Caller<M extends Methods<M>> {
   /** For each partition, the idle connections, each with the cancellation of its expiry. */
   readonly #idle = new Map<number, Map<Socket, () => void>>();
   readonly #streams = new WeakMap<Socket, CompatibleStream>();
+  readonly #busy = new Set<Socket>();
+  #isAborted = false;
 
   constructor(
     private readonly peers: Peers,
@@ -118,6 +120,7 @@ export class Caller<M extends Methods<M>> {
   ): Promise<Awaited<ReturnType<M[Name]>>> {
     const hold = new Hold(this.peers.view, this.peers.clock);
     for (let resends = 0; ;) {
+      if (this.#isAborted) throw unreachable('the leader is stopping', `its call to partition ${partition} was given up`);
       let socket: Socket | undefined;
       let answer: Answer = { again: true };
       let reason = 'the leader is stopping';
@@ -125,11 +128,14 @@ export class Caller<M extends Methods<M>> {
         socket = this.#takeIdle(partition) ?? (await this.peers.attempt(partition, this.service));
         const messages = this.#streams.get(socket) ?? messagesOf(socket);
         this.#streams.set(socket, messages);
+        this.#busy.add(socket);
         answer = await exchange(messages, name, argument);
       } catch (thrown) {
         reason = asOperatingError(thrown).message;
         if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX))
           throw unreachable(`the leader of partition ${partition} changed before it answered`, reason);
+      } finally {
+        if (socket !== undefined) this.#busy.delete(socket);
       }
       if ('again' in answer || socket === undefined) {
         socket?.destroy();
@@ -143,6 +149,13 @@ export class Caller<M extends Methods<M>> {
 
   close(): void {
     for (const idle of this.#idle.values()) for (const socket of idle.keys()) socket.destroy();
+  }
+
+  /** Works like `close`, and also fails the calls in progress and all later ones. */
+  abort(): void {
+    this.#isAborted = true;
+    for (const socket of this.#busy) socket.destroy();
+    this.close();
   }
 
   #takeIdle(partition: number): Socket | undefined {

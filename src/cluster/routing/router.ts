@@ -176,7 +176,7 @@ class Router implements Responder {
     const { buckets, peers } = this.options;
     const target =
       website === undefined ? parseTarget(url, headers.get('host') ?? '', this.#domain) : parseSiteTarget(method, url, website);
-    return () => buckets.partitionOf(target.bucket) ?? buckets.choose(peers.view, createsBucket(method, target));
+    return () => buckets.partitionOf(target.bucket, target.key) ?? buckets.choose(peers.view, createsBucket(method, target));
   }
 
   /**

@@ -21,6 +21,7 @@ export const OPTIONAL_FEATURES = [
   'key-policies',
   'owner-quotas',
   'outbox',
+  'bucket-ranges',
   'sealed-secrets',
   'single-sign-on',
   'incremental-checkpoints',

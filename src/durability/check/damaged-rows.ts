@@ -49,6 +49,8 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.lockedEntry,
   TABLES.endedUpload,
   TABLES.versionLink,
+  TABLES.layout,
+  TABLES.movedLink,
   TABLES.borrowed,
   TABLES.borrowedId,
 ]);

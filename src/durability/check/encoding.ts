@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
-import { decodePart, decodeUpload } from '../../index/schema/object-rows.js';
+import { decodePart, decodeUpload, partsIdOf } from '../../index/schema/object-rows.js';
 import type { Row } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { countersKey, parseNumberKey, TABLES } from '../../index/schema/tables.js';
@@ -81,6 +81,7 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.received]: 'received state',
   [TABLES.queued]: 'queued event',
   [TABLES.unannounced]: 'unannounced file',
+  [TABLES.movedLink]: 'moved link',
   [TABLES.eventWalk]: 'event walk',
 };
 const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));
@@ -132,7 +133,7 @@ function numberIn(row: Row): number {
   if (!BY_INODE.has(tag)) return 0;
   const numbers = [attempt(() => new KeyReader(row.key).number())];
   if (tag === TABLES.dirent) numbers.push(attempt(() => parseDirent(row).ino));
-  if (tag === TABLES.upload) numbers.push(attempt(() => decodeUpload(row).id));
+  if (tag === TABLES.upload) numbers.push(attempt(() => partsIdOf(decodeUpload(row))));
   // The ids of versions come from the same counter.
   if (tag === TABLES.version) numbers.push(attempt(() => decodeVersion(row).order));
   if (tag === TABLES.part) numbers.push(attempt(() => decodePart(row).ino));

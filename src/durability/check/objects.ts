@@ -1,5 +1,5 @@
 /** Checks the rows of the S3 API: buckets, the checksums of objects, and multipart uploads. No repair changes a file. */
-import { bucketKey, decodeBucket } from '../../index/schema/bucket-rows.js';
+import { bucketKey, decodeBucket, layoutKey } from '../../index/schema/bucket-rows.js';
 import { decodePart, decodeUpload, endedUploadKey, objectKey, objectPartsKey, partKey, uploadKey } from '../../index/schema/object-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
@@ -14,13 +14,23 @@ const ABORTED = 'the upload is aborted, and the next start frees its parts';
 
 export async function checkObjects(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
   const buckets = await checkBuckets(reading, findings);
+  if (!damaged.has(TABLES.bucket))
+    for await (const directory of keysOf(reading, TABLES.layout, parseNumberKey))
+      if (!buckets.has(directory))
+        findings.add(
+          'bucket-stray',
+          { ino: directory },
+          'there are key ranges of a bucket that does not exist',
+          'the row is removed',
+          dropRow(layoutKey(directory)),
+        );
   await checkObjectRows(reading, findings, 'object', objectKey);
   await checkObjectRows(reading, findings, 'objectParts', objectPartsKey);
   // A damaged row may be the one that another row needs.
   if (!damaged.has(TABLES.bucket))
-    for await (const { bucket, key, id } of rowsOf(reading, TABLES.upload, decodeUpload))
+    for await (const { bucket, key, id, partsId = id } of rowsOf(reading, TABLES.upload, decodeUpload))
       if (!buckets.has(bucket))
-        findings.add('upload-stray', {}, `multipart upload ${id} has no bucket`, ABORTED, abort(id, uploadKey(bucket, key, id)));
+        findings.add('upload-stray', {}, `multipart upload ${id} has no bucket`, ABORTED, abort(partsId, uploadKey(bucket, key, id)));
   if (!damaged.has(TABLES.upload)) await checkParts(reading, findings);
 }
 
@@ -61,7 +71,8 @@ async function checkParts(reading: Reading, findings: Findings): Promise<void> {
     if (upload >= end) {
       end = upload + CHECK_INODES_MAX;
       known.clear();
-      for await (const { id } of rowsOf(reading, TABLES.upload, decodeUpload)) if (id >= upload && id < end) known.add(id);
+      for await (const { id, partsId = id } of rowsOf(reading, TABLES.upload, decodeUpload))
+        if (partsId >= upload && partsId < end) known.add(partsId);
     }
     if (!known.has(upload) && (await reading.view.get(endedUploadKey(upload))) === undefined)
       findings.add('upload-stray', {}, `multipart upload ${upload} has parts, but does not exist`, ABORTED, abort(upload));

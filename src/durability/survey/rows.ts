@@ -22,7 +22,7 @@ import {
 import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow } from '../../index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
-import { decodeBucket } from '../../index/schema/bucket-rows.js';
+import { decodeBucket, decodeLayoutRow } from '../../index/schema/bucket-rows.js';
 import { decodeClass, decodeClassWalk, decodeConversion, decodeDiskGroup } from '../../index/schema/class-rows.js';
 import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
@@ -229,6 +229,8 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.lent, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
   [TABLES.accessKey, decodeAccessKey],
   [TABLES.bucket, decodeBucket],
+  [TABLES.layout, decodeLayoutRow],
+  [TABLES.movedLink, ({ value }) => decodeNumber(value)],
   [TABLES.user, decodeUser],
   [TABLES.deletedUser, decodeDeletedUser],
   [TABLES.group, decodeGroup],

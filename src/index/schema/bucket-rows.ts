@@ -1,9 +1,11 @@
 /** The rows of S3 buckets. Each is keyed by its name, which is ASCII. */
-import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
-import type { Row } from '../api/index-store.js';
+import * as v from 'valibot';
+import { layoutSchema, type Layout } from '../../base/data/bucket-layout.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import type { Range, Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
-import { TABLES } from './tables.js';
+import { parseNumberKey, TABLES } from './tables.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -106,3 +108,31 @@ export function decodeBucket({ key, value }: Row): BucketRow {
     return { ...head, madeDirectory: (flags & MADE_DIRECTORY) !== 0, files, ...getVersioning(reader, flags), settings: getMap(reader) };
   });
 }
+
+/** The copy of a bucket's entry in the cluster's map, from which a recovery rebuilds that. */
+export interface LayoutRow {
+  readonly directory: number;
+  /** The number of this partition. */
+  readonly partition: number;
+  readonly layout: Layout;
+}
+
+export const layoutKey = (directory: number): Buffer => keyOf(TABLES.layout).number(directory).end();
+
+export function encodeLayoutRow({ partition, layout }: LayoutRow): Buffer {
+  return writer.reset().u8(VERSION).varint(partition).text(JSON.stringify(layout)).copy();
+}
+
+/** @throws DecodeError */
+export function decodeLayoutRow({ key, value }: Row): LayoutRow {
+  return decodeRow(value, 'layout', (reader) => {
+    const [partition, parsed] = [reader.varint(), v.safeParse(v.pipe(v.string(), v.parseJson(), layoutSchema), reader.text())];
+    if (!parsed.success) throw new DecodeError('the layout row is not valid');
+    return { directory: parseNumberKey(key), partition, layout: parsed.output };
+  });
+}
+
+/** The row that leads from another partition's file with hard links to its copy, while its bucket moves. */
+export const movedLinkKey = (directory: number, partition: number, ino: number): Buffer =>
+  keyOf(TABLES.movedLink).number(directory).number(partition).number(ino).end();
+export const movedLinkRange = (directory: number, limit: number): Range => keyOf(TABLES.movedLink).number(directory).range(limit);

@@ -51,7 +51,11 @@ export interface UploadRow {
   readonly headers?: ReadonlyMap<string, string> | undefined;
   /** The number of the storage class that the client has chosen. */
   readonly storageClass?: number | undefined;
+  /** An upload that has come from another partition keeps its parts under this number, because another one may have its id. */
+  readonly partsId?: number | undefined;
 }
+
+export const partsIdOf = ({ id, partsId = id }: Pick<UploadRow, 'id' | 'partsId'>): number => partsId;
 
 interface UploadLock {
   readonly retention: { readonly mode: 'governance' | 'compliance'; readonly untilMs: number } | undefined;
@@ -133,8 +137,9 @@ const LEGAL_HOLD = 2;
 const HAS_HEADERS = 4;
 const NO_LOCK = 8;
 const HAS_CLASS = 16;
+const HAS_PARTS_ID = 32;
 
-function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'headers' | 'storageClass'> {
+function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'headers' | 'storageClass' | 'partsId'> {
   const flags = reader.u8();
   const untilMs = reader.varint();
   const mode = (flags & COMPLIANCE) === 0 ? 'governance' : 'compliance';
@@ -143,6 +148,7 @@ function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'header
     ...((flags & NO_LOCK) === 0 && { lock }),
     ...((flags & HAS_HEADERS) !== 0 && { headers: getMap(reader) }),
     ...((flags & HAS_CLASS) !== 0 && { storageClass: reader.u8() }),
+    ...((flags & HAS_PARTS_ID) !== 0 && { partsId: reader.varint() }),
   };
 }
 
@@ -155,17 +161,24 @@ export function encodeUpload({
   lock,
   headers = new Map(),
   storageClass,
+  partsId,
 }: UploadRow): Buffer {
   writer.reset().u8(VERSION).text(initiator).varint(created.seconds).varint(created.nanoseconds);
   putMap(writer.text(checksumAlgorithm).text(checksumType), metadata);
-  if (lock === undefined && headers.size === 0 && storageClass === undefined) return writer.copy();
+  if (lock === undefined && headers.size === 0 && (storageClass ?? partsId) === undefined) return writer.copy();
   const lockFlags =
     lock === undefined ? NO_LOCK : (lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0);
   writer
-    .u8(lockFlags | (headers.size === 0 ? 0 : HAS_HEADERS) | (storageClass === undefined ? 0 : HAS_CLASS))
+    .u8(
+      lockFlags |
+        (headers.size === 0 ? 0 : HAS_HEADERS) |
+        (storageClass === undefined ? 0 : HAS_CLASS) |
+        (partsId === undefined ? 0 : HAS_PARTS_ID),
+    )
     .varint(lock?.retention?.untilMs ?? 0);
   if (headers.size > 0) putMap(writer, headers);
-  return (storageClass === undefined ? writer : writer.u8(storageClass)).copy();
+  if (storageClass !== undefined) writer.u8(storageClass);
+  return (partsId === undefined ? writer : writer.varint(partsId)).copy();
 }
 
 /** @throws DecodeError */

@@ -18,6 +18,8 @@ export const TABLES = {
   lent: tag('9'),
   accessKey: tag('A'),
   bucket: tag('B'),
+  layout: tag('0'),
+  movedLink: tag('1'),
   savedRange: tag('C'),
   deletedUser: tag('D'),
   endedUpload: tag('E'),

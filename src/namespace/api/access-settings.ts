@@ -10,12 +10,14 @@ export const ACCESS_SETTINGS = {
   publicBlocks: 'public-access-block',
   /** It is set before the first object of the bucket gets an ACL. It is empty, or holds what `aclIdOf` returns. */
   objectAcls: 'object-acls',
+  /** It holds what `aclIdOf` returned before the bucket first moved, because the bucket has another directory in each partition. */
+  aclId: 'acl-id',
 } as const;
 
 /** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
 export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow): string {
   const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';
-  return stored === '' ? `${name}/${directory}/${createdSeconds}` : stored;
+  return stored === '' ? (settings.get(ACCESS_SETTINGS.aclId) ?? `${name}/${directory}/${createdSeconds}`) : stored;
 }
 
 /** Returns a bucket whose settings keep the ACLs of its objects valid in a copy, which has another directory. */

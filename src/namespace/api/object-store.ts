@@ -7,6 +7,7 @@
  * that a lock forbids the change.
  */
 import type { Cancel, Time } from '../../base/async/clock.js';
+import type { KeySpan } from '../../base/data/bucket-layout.js';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { BucketRow, DefaultRetention } from '../../index/schema/bucket-rows.js';
 import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
@@ -58,6 +59,9 @@ const ERRNOS = {
   MountedExclusively: 'EROFS',
   /** The key lies in a replica to which changes are being applied. The caller may try again. */
   ReplicaChanging: 'EAGAIN',
+  /** The key belongs to another partition of the cluster, or is on its way there. Nothing was changed. */
+  KeyMoved: 'EAGAIN',
+  KeyMoving: 'EAGAIN',
 } as const satisfies Record<string, ErrnoName>;
 
 export class ObjectError extends OperatingError {
@@ -232,6 +236,8 @@ export interface ListOptions {
   readonly after: string;
   /** The most keys and common prefixes together. */
   readonly limit: number;
+  /** The keys that this partition must own. By default, those that it owns are listed. */
+  readonly span?: KeySpan | undefined;
 }
 
 export interface Listing {

@@ -93,7 +93,7 @@ export class ImportedVersions {
     const key = keyBytes(arrival.key);
     return this.activity.during(() =>
       changes.commit(async (change) => {
-        const bucket = { ...changes.checkBucket(given) };
+        const bucket = { ...changes.checkKey(given, key, change) };
         delete bucket.defaultRetention;
         if (bucket.versioning !== undefined) bucket.versioning = arrival.isNull ? 'suspended' : 'enabled';
         else if (!arrival.isNull) throw new ObjectError('InvalidBucketState', 'a version with an id needs a bucket with versioning');

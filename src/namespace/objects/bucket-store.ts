@@ -4,7 +4,7 @@ import { OperatingError, ignoreFailure } from '../../base/errors.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { deletedUserKey } from '../../index/schema/account-rows.js';
-import { bucketKey, encodeBucket } from '../../index/schema/bucket-rows.js';
+import { bucketKey, encodeBucket, layoutKey } from '../../index/schema/bucket-rows.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { uploadRange } from '../../index/schema/object-rows.js';
@@ -47,6 +47,14 @@ export interface BucketNames {
   claim<T>(name: string, create: () => Promise<T>): Promise<T>;
   /** Follows the deletion of a bucket. It never rejects. */
   release(name: string): Promise<void>;
+}
+
+/** Keeps the copies of a split bucket's row in step. */
+export interface BucketSharing {
+  /** Runs `commit`, and brings the result to the other partitions. @param startsVersioning those must allow it too */
+  change<T>(bucket: Bucket, commit: () => Promise<T>, startsVersioning: boolean): Promise<T>;
+  /** Brings the ranges of a bucket that is to be deleted into this partition. @throws ObjectError BucketNotEmpty */
+  gather(bucket: Bucket): Promise<void>;
 }
 
 /** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
@@ -93,6 +101,7 @@ async function emptyTree(change: MetadataTransaction, top: Named, now: Time): Pr
 
 export class BucketStore implements Buckets {
   names: BucketNames | undefined;
+  sharing: BucketSharing | undefined;
   /** Is called when a bucket was created, changed or deleted. */
   onChange: (() => void) | undefined;
   readonly #options: BucketStoreOptions;
@@ -125,7 +134,7 @@ export class BucketStore implements Buckets {
     const plain = { name, directory: 0, owner, createdSeconds: 0, madeDirectory, files, settings };
     const versioned = withVersioning(plain, versioning);
     await this.#options.writeBack.room();
-    await this.#gainFeatures(versioned);
+    await this.gainFeatures(versioned);
     const commit = (): Promise<Bucket> =>
       this.#options.changes.first('s3', async (change, now) => {
         // The row is read too, because a damaged one is not in memory.
@@ -145,7 +154,7 @@ export class BucketStore implements Buckets {
     });
   }
 
-  async #gainFeatures({ versioning, objectLock }: Bucket): Promise<void> {
+  async gainFeatures({ versioning, objectLock }: Bucket): Promise<void> {
     const { changes, metadataStore } = this.#options;
     for (const feature of [versioning && ('versions' as const), objectLock && ('locks' as const)])
       if (feature !== undefined && !metadataStore.features.has(feature)) await changes.first(feature, async () => undefined);
@@ -199,8 +208,19 @@ export class BucketStore implements Buckets {
         );
   }
 
+  #shared<T>(bucket: Bucket, commit: () => Promise<T>, startsVersioning = false): Promise<T> {
+    return this.sharing?.change(bucket, commit, startsVersioning) ?? commit();
+  }
+
+  /** Runs `commit` once the bucket's files are ready for the versioning of `wanted`. @throws ObjectError InvalidBucketState */
+  async prepared<T>(bucket: Bucket, wanted: Bucket, commit: () => Promise<T>): Promise<T> {
+    const current = (): Bucket => this.#options.changes.checkBucket(bucket);
+    await this.gainFeatures(wanted);
+    return current().versioning === wanted.versioning ? commit() : this.#options.mountVersions.prepare(current, commit);
+  }
+
   async setVersioning(bucket: Bucket, wanted: VersioningChange): Promise<Bucket> {
-    const { changes, mountVersions } = this.#options;
+    const { changes } = this.#options;
     const current = (): Bucket => changes.checkBucket(bucket);
     const changed = (): Bucket => {
       if (wanted.state === 'suspended' && current().settings.has(REPLICATION_SETTING))
@@ -208,21 +228,26 @@ export class BucketStore implements Buckets {
       return withVersioning(current(), wanted);
     };
     const commit = (): Promise<Bucket> => changes.run(async (change) => this.putIn(change, changed()));
-    await this.#gainFeatures(changed());
-    return current().versioning === changed().versioning ? commit() : mountVersions.prepare(current, commit);
+    const starts = current().versioning === undefined && changed().versioning !== undefined;
+    return this.#shared(bucket, () => this.prepared(bucket, changed(), commit), starts);
   }
 
   setOwner(bucket: Bucket, owner: string): Promise<Bucket> {
     const { changes } = this.#options;
-    return changes.run(async (change) => {
+    return this.change(bucket, async (change) => {
       await checkNotDeleted(change, owner);
       return this.putIn(change, { ...changes.checkBucket(bucket), owner });
     });
   }
 
+  /** Runs a transaction that changes a bucket's row. */
+  change<T>(bucket: Bucket, body: (change: MetadataTransaction) => Promise<T>): Promise<T> {
+    return this.#shared(bucket, () => this.#options.changes.run(body));
+  }
+
   async configure(bucket: Bucket, name: string, value: string | undefined): Promise<void> {
     const { changes } = this.#options;
-    await changes.run(async (change) => {
+    await this.change(bucket, async (change) => {
       const now = changes.checkBucket(bucket);
       const settings = new Map(now.settings);
       if (value === undefined) settings.delete(name);
@@ -232,8 +257,11 @@ export class BucketStore implements Buckets {
   }
 
   async delete(bucket: Bucket, keepFiles = false): Promise<void> {
-    const { changes, uploads } = this.#options;
+    const { changes, uploads, metadataStore } = this.#options;
+    await this.sharing?.gather(bucket);
     const attempt = async (change: MetadataTransaction, now: Time): Promise<boolean> => {
+      if (metadataStore.splitBuckets.get(bucket.directory) !== undefined)
+        throw new OperatingError('EBUSY', `the bucket "${bucket.name}" is moving`);
       // The retention of files that the mount has written ends with the bucket, so a bucket with Object Lock must be empty.
       if (changes.checkBucket(bucket).objectLock === true || !keepFiles) await this.#checkEmpty(bucket);
       if ((await change.scan(bucketVersionRange(bucket.directory, 1))).length > 0)
@@ -253,8 +281,11 @@ export class BucketStore implements Buckets {
 
   /** Deletes a bucket's row in the caller's transaction. */
   removeIn(change: MetadataTransaction, { name, directory }: Bucket): void {
+    const { splitBuckets } = this.#options.metadataStore;
     change.delete(bucketKey(name));
+    if (splitBuckets.layoutOf(directory) !== undefined) change.delete(layoutKey(directory));
     change.onCommit(() => {
+      splitBuckets.forget(directory);
       this.#byName.delete(name);
       this.#options.metadataStore.buckets.delete(directory);
       this.onChange?.();

@@ -9,7 +9,7 @@ import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
-import { CHANGE_STEP_BYTES } from '../../base/limits.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { sliceExtent, type Extent } from '../../index/schema/extent-row.js';
@@ -162,8 +162,28 @@ export class ContentDraft implements OwnDraft {
   }
 
   async share(source: ObjectReader, start: number, end: number): Promise<void> {
-    assert(source instanceof OpenObject, 'the reader is of this store');
-    await this.shareInode(async (change) => source.unchanged(await change.inode(source.row.ino)), start, end);
+    if (source instanceof OpenObject)
+      return this.shareInode(async (change) => source.unchanged(await change.inode(source.row.ino)), start, end);
+    // The source is in another partition's range of a split bucket.
+    for await (const piece of source.read(start, end)) await this.write(piece);
+  }
+
+  /** Fills an empty draft with extents whose blobs the caller holds. */
+  async fillWith(extents: readonly Extent[], size: number): Promise<void> {
+    for (const left = [...extents]; left.length > 0;) {
+      const step = left.splice(0, Math.min(CHANGE_STEP_ROWS, left.findIndex(({ kind }) => kind === 'inline') + 1 || Infinity));
+      await this.#options.metadataStore.change(async (change) => this.#append(change, await this.#inode(change), step, size));
+    }
+    this.size = size;
+  }
+
+  /** Returns the inode of a sealed draft if it has one, and the bytes that are only in memory. */
+  contents(): { readonly row: InodeRow | undefined; readonly tail: Extent[] } {
+    const data = this.#buffer?.subarray(0, this.#filled);
+    return {
+      row: this.#active?.row,
+      tail: data?.length ? [{ kind: 'inline', offset: this.size - data.length, bytes: data.length, data }] : [],
+    };
   }
 
   /**
@@ -249,9 +269,7 @@ export class ContentDraft implements OwnDraft {
   async take(change: MetadataTransaction): Promise<InodeRow> {
     const row = this.#active === undefined ? this.#newInode(change) : await this.#inode(change);
     if (this.#active !== undefined) change.delete(orphanKey(row.ino));
-    const data = this.#buffer?.subarray(0, this.#filled);
-    const tail = data?.length ? [{ kind: 'inline', offset: this.size - data.length, bytes: data.length, data } as const] : [];
-    return this.#append(change, row, tail, this.size);
+    return this.#append(change, row, this.contents().tail, this.size);
   }
 
   async #inode(change: MetadataTransaction): Promise<InodeRow> {

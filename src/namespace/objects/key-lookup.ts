@@ -76,7 +76,9 @@ function ageOf(row: InodeRow): ObjectAge {
   const isCurrent = (flags & INODE_HIDDEN) === 0;
   const hasOpenLock = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0;
   // S3 and a restore create a new inode for each content. Otherwise only the time of change bounds the age of the content.
-  const isNewInode = isCurrent && etag !== '' && btime !== undefined;
+  // The copy of a file that a mount has written stores the ETag that `summaryOf` has derived.
+  const isNewInode =
+    isCurrent && etag !== '' && btime !== undefined && !(etag.endsWith('-1') && etag.startsWith(hex(btime.nanoseconds, 8)));
   const sinceMs = !isNewInode
     ? toMs(ctime)
     : isDirectory(row.mode)

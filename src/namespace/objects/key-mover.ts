@@ -96,6 +96,7 @@ export class KeyMover {
     const { metadataStore } = this.#options;
     // The keys of a replica move when its sender moves them.
     return (
+      metadataStore.splitBuckets.get(directory) === undefined &&
       (await metadataStore.dirent(directory, ESCAPED_KEYS_DIRECTORY)) !== undefined &&
       (await metadataStore.replicas.around(directory)) === undefined
     );

@@ -39,6 +39,7 @@ interface Entry extends DirentRow {
 
 export class KeyWalker {
   #rowsSinceYield = 0;
+  #yieldsAll = false;
 
   /**
    * @param isBucket false for another directory, in which no name is reserved
@@ -57,6 +58,13 @@ export class KeyWalker {
   /** The keys that are paths. */
   readonly paths: Keys = (from, end) => this.#paths(this.bucket, '', from, end);
 
+  /** Works like `paths`, and also yields the entries that are no keys. Each directory on the way to `from` comes first. */
+  readonly entries: Keys = (from, end) => {
+    const walker = new KeyWalker(this.metadataStore, this.clock, this.bucket);
+    walker.#yieldsAll = true;
+    return walker.paths(from, end);
+  };
+
   /** The keys below `.s3-keys`. */
   readonly escaped: Keys = (from, end) => this.#escapedTop(from, end);
 
@@ -73,7 +81,7 @@ export class KeyWalker {
         }
         if (base + name >= end) return yield* this.#rest(waiting, base, from, end);
         if (type === S_IFDIR) waiting.push(entry);
-        if (type !== S_IFREG || !this.#isListed(base, name)) continue;
+        if (this.#yieldsAll ? type === S_IFDIR : type !== S_IFREG || !this.#isListed(base, name)) continue;
         const row = await this.#file(directory, entry);
         if (row !== undefined) yield { key: base + name, row };
       }
@@ -103,15 +111,16 @@ export class KeyWalker {
   async *#subdirectory({ name, ino }: Entry, base: string, from: string, end: string): AsyncGenerator<WalkedKey, void, undefined> {
     const step = `${name}/`;
     const key = base + step;
-    if (key >= end || !this.#isListed(base, name) || key.length > KEY_BYTES_MAX) return;
+    const isWanted = this.#yieldsAll ? base + name !== ESCAPED_KEYS_DIRECTORY : this.#isListed(base, name) && key.length <= KEY_BYTES_MAX;
+    if (key >= end || !isWanted) return;
     const rest = from.startsWith(step) ? from.slice(step.length) : '';
     let row: InodeRow | undefined;
     try {
-      if (rest === '') row = await this.metadataStore.inode(ino);
+      if (rest === '' || this.#yieldsAll) row = await this.metadataStore.inode(ino);
     } catch (error) {
       this.onUnreadable(error);
     }
-    if (row !== undefined && row.etag !== '') yield { key, row };
+    if (row !== undefined && (row.etag !== '' || this.#yieldsAll)) yield { key, row };
     yield* this.#paths(ino, key, rest, end);
   }
 

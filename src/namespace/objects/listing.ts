@@ -1,4 +1,5 @@
 /** Builds one page of a listing from keys in order. It skips the keys below a common prefix instead of reading them. */
+import { ALL_KEYS, intersection, type KeySpan } from '../../base/data/bucket-layout.js';
 import { KEY_BYTES_MAX } from '../../base/limits.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { Bucket, Listing, ListOptions } from '../api/object-store.js';
@@ -19,13 +20,24 @@ export function inBytes({ prefix, delimiter, after, limit }: ListOptions): ListO
   return { prefix: bounded(prefix), delimiter: toBytes(delimiter), after: bounded(after), limit };
 }
 
+type Rows<Row> = (from: string, end: string) => AsyncGenerator<{ readonly key: string; readonly row: Row }, void, undefined>;
+
+/** Leaves out the keys that are in none of the spans. */
+export function within<Row>(spans: readonly KeySpan[], keys: Rows<Row>): Rows<Row> {
+  if (spans[0] === ALL_KEYS) return keys;
+  return async function* (from, to) {
+    for (const { start, end } of spans.map((span) => intersection(span, { start: from, end: to })))
+      if (start < end) yield* keys(start, end);
+  };
+}
+
 /**
  * Returns up to `limit` + 1 items; the last one only shows that more follow.
  * @param keys yields the rows from a key (inclusive) to another (exclusive)
  * @param first the least key to list
  */
 export async function collect<Row>(
-  keys: (from: string, end: string) => AsyncGenerator<{ readonly key: string; readonly row: Row }, void, undefined>,
+  keys: Rows<Row>,
   { prefix, delimiter, after, limit }: ListOptions,
   first = `${after}\0`,
 ): Promise<Listed<Row>[]> {
@@ -47,11 +59,11 @@ export async function collect<Row>(
   return items;
 }
 
-export async function listObjects(walker: KeyWalker, given: ListOptions): Promise<Listing> {
+export async function listObjects(walker: KeyWalker, given: ListOptions, spans: readonly KeySpan[] = [ALL_KEYS]): Promise<Listing> {
   const options = inBytes(given);
   // A PUT can move a key from `.s3-keys` to its path. In this order, one of the two walks finds it.
-  const escaped = await collect(walker.escaped, options);
-  const items = merged(await collect(walker.paths, options), escaped);
+  const escaped = await collect(within(spans, walker.escaped), options);
+  const items = merged(await collect(within(spans, walker.paths), options), escaped);
   const page = items.slice(0, options.limit);
   const last = page.at(-1);
   return {

@@ -13,6 +13,9 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 
 const PREFIX = 'user.s3.';
 
+/** Returns true for an extended attribute that belongs to the object, and not to its file. */
+export const isMetadata = (name: string): boolean => name.startsWith(PREFIX) || name === S3_ACL_XATTR;
+
 const textOf = (value: Uint8Array): string => Buffer.from(decodeBytes(value, 'xattr')).toString('latin1');
 
 export type MetadataChanges = ReadonlyMap<string, string | undefined>;

@@ -7,7 +7,6 @@ import type { Background } from '../../base/async/background.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { withClass } from '../../index/schema/class-rows.js';
 import { changedInode, INODE_HIDDEN, UNCHARGED, type InodeRow } from '../../index/schema/inode-row.js';
@@ -21,6 +20,7 @@ import {
   objectPartsKey,
   partKey,
   partRange,
+  partsIdOf,
   uploadKey,
   uploadRange,
   type PartRow,
@@ -39,7 +39,7 @@ import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { classOfKey, ownerOfKey, quotaOfKey, summaryOf } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { keyBytes, toText } from './keys.js';
-import { collect, inBytes } from './listing.js';
+import { collect, inBytes, within } from './listing.js';
 import { checkMetadata } from './metadata.js';
 import type { ObjectChanges } from './object-changes.js';
 import { partsOf, UPLOAD_ROWS, UploadCensus } from './upload-census.js';
@@ -82,15 +82,24 @@ export class Multipart implements api.MultipartUploads {
     return this.#census.totals();
   }
 
-  async usage({ id, created }: Pick<api.Upload, 'id' | 'created'>): Promise<api.UploadUsage> {
-    const { parts, bytes, newestMs } = await partsOf(this.#options, id);
+  /** Follows a transaction of another component that has added or removed uploads or parts. */
+  changed(): void {
+    this.#census.outdate();
+  }
+
+  async usage(upload: Pick<UploadRow, 'id' | 'partsId' | 'created'>): Promise<api.UploadUsage> {
+    const { id, created } = upload;
+    const { parts, bytes, newestMs } = await partsOf(this.#options, partsIdOf(upload));
     return { parts, bytes, activeMs: this.#users.has(id) ? Infinity : Math.max(toMs(created), newestMs) };
   }
 
   /** Returns undefined if there is no such part. */
-  async inodeOfPart({ upload, number }: api.PartName): Promise<InodeRow | undefined> {
+  async inodeOfPart({ directory }: api.Bucket, objectKey: string, { upload, number }: api.PartName): Promise<InodeRow | undefined> {
     const { metadataStore } = this.#options;
-    const key = partKey(upload, number);
+    const rowKey = uploadKey(directory, objectKey, upload);
+    const row = await metadataStore.index.get(rowKey);
+    if (row === undefined) return undefined;
+    const key = partKey(partsIdOf(decodeUpload({ key: rowKey, value: row })), number);
     const value = await metadataStore.index.get(key);
     return value && metadataStore.inode(decodePart({ key, value }).ino);
   }
@@ -113,7 +122,7 @@ export class Multipart implements api.MultipartUploads {
       for (const row of uploads)
         try {
           const upload = decodeUpload(row);
-          for await (const parts of pages(index, partRange(upload.id, CHANGE_STEP_ROWS), clock)) {
+          for await (const parts of pages(index, partRange(partsIdOf(upload), CHANGE_STEP_ROWS), clock)) {
             if (stopped()) return;
             await metadataStore.change((change) => assign(change, upload, parts.map(decodePart)));
           }
@@ -130,7 +139,7 @@ export class Multipart implements api.MultipartUploads {
     });
   }
 
-  /** Removes the parts of uploads that an earlier daemon ended. */
+  /** Removes the parts of uploads that an earlier daemon or a move has ended. */
   async resume(): Promise<void> {
     const { metadataStore, clock } = this.#options;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.endedUpload, CHANGE_STEP_ROWS), clock))
@@ -143,7 +152,7 @@ export class Multipart implements api.MultipartUploads {
     checkMetadata(upload.metadata);
     await writeBack.room();
     return this.#run(async (change, created) => {
-      const lock = checkedLock(changes.checkBucket(bucket), upload.lock);
+      const lock = checkedLock(changes.checkKey(bucket, key, change), upload.lock);
       // Inode numbers are never reused, so they serve as ids too.
       const row = { ...upload, lock, bucket: bucket.directory, key, id: change.newPublicId(), created };
       change.put(uploadKey(row.bucket, key, row.id), encodeUpload(row));
@@ -152,7 +161,7 @@ export class Multipart implements api.MultipartUploads {
   }
 
   async get(bucket: api.Bucket, name: api.UploadName): Promise<api.Upload> {
-    return this.#reported(await this.#row(this.#options.metadataStore.index, bucket, name));
+    return this.#reported(await this.#row(undefined, bucket, name));
   }
 
   /** Returns the upload with the class that its object would get now. */
@@ -162,10 +171,12 @@ export class Multipart implements api.MultipartUploads {
     return uploadOf({ ...row, storageClass: row.storageClass ?? (await classOfKey(metadataStore, row.bucket, row.key)) });
   }
 
-  async #row(from: Pick<IndexStore, 'get'>, bucket: api.Bucket, name: api.UploadName): Promise<UploadRow> {
-    this.#options.changes.checkBucket(bucket);
+  /** @param change it is undefined for a read */
+  async #row(change: MetadataTransaction | undefined, bucket: api.Bucket, name: api.UploadName): Promise<UploadRow> {
+    const { changes, metadataStore } = this.#options;
     const key = Number.isSafeInteger(name.id) && name.id > 0 ? uploadKey(bucket.directory, keyBytes(name.key), name.id) : undefined;
-    const value = key && (await from.get(key));
+    const value = key && (await (change ?? metadataStore.index).get(key));
+    changes.checkKey(bucket, keyBytes(name.key), change);
     if (key === undefined || value === undefined) throw new ObjectError('NoSuchUpload', 'the upload does not exist, or has ended');
     return decodeUpload({ key, value });
   }
@@ -186,7 +197,9 @@ export class Multipart implements api.MultipartUploads {
           yield { key: row.key, row };
         }
     }
-    const items = await collect(uploads, options, afterId === undefined ? undefined : options.after);
+    const items = await this.#options.changes.listing(bucket, given.span, (spans) =>
+      collect(within(spans, uploads), options, afterId === undefined ? undefined : options.after),
+    );
     const page = items.slice(0, options.limit);
     const last = page.at(-1);
     const reported: api.Upload[] = [];
@@ -207,14 +220,14 @@ export class Multipart implements api.MultipartUploads {
     const content = await sealed(draft);
     return this.#run(async (change, modified) => {
       const upload = await this.#row(change, bucket, name);
-      const key = partKey(upload.id, number);
+      const key = partKey(partsIdOf(upload), number);
       const value = await change.get(key);
       if (value !== undefined) await this.#dropPart(change, decodePart({ key, value }).ino, modified);
       const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, upload.key));
       const { uid, gid, name: user } = await ownerOfKey(change, bucket, upload.key, content.owner ?? { uid: 0, gid: 0 });
       const linked = { links: 1, quota, flags: INODE_HIDDEN, uid, gid, writer: change.ownerQuotas.writerOf(user) };
       const row = withClass(changedInode(await content.take(change), linked), content.storageClass);
-      const part = { upload: upload.id, number, ino: row.ino, size: row.size, etag, checksum, modified };
+      const part = { upload: partsIdOf(upload), number, ino: row.ino, size: row.size, etag, checksum, modified };
       change.putInode(row);
       change.put(key, encodePart(part));
       return part;
@@ -223,7 +236,7 @@ export class Multipart implements api.MultipartUploads {
 
   async parts(bucket: api.Bucket, name: api.UploadName, after: number, limit: number): Promise<api.Part[]> {
     const { metadataStore, clock } = this.#options;
-    const { id } = await this.get(bucket, name);
+    const id = partsIdOf(await this.#row(undefined, bucket, name));
     const parts: api.Part[] = [];
     for await (const rows of pages(metadataStore.index, { ...partRange(id, CHANGE_STEP_ROWS), start: partKey(id, after + 1) }, clock)) {
       parts.push(...rows.map(decodePart));
@@ -259,17 +272,16 @@ export class Multipart implements api.MultipartUploads {
         );
       if (trailer !== undefined) await draft.write(trailer);
       await draft.seal();
-      const summary = await this.#run(async (change, now) => {
+      const [summary, ended] = await this.#run(async (change, now) => {
         const upload = await this.#row(change, bucket, name);
         const { key, metadata, lock, id, storageClass } = upload;
-        if (change.quotas.any || change.ownerQuotas.any) await this.#exemptParts(change, id);
+        if (change.quotas.any || change.ownerQuotas.any) await this.#exemptParts(change, partsIdOf(upload));
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
         const row = await tree.put(at, () => draft.take(change), false, { ...options, metadata, lock, storageClass }, id);
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
-        end(change, upload);
-        return summaryOf(key, row);
+        return [summaryOf(key, row), endUpload(change, upload)] as const;
       });
-      await this.#ended(name.id);
+      await this.#ended(ended);
       return summary;
     } finally {
       await draft.close();
@@ -293,20 +305,19 @@ export class Multipart implements api.MultipartUploads {
   }
 
   async abort(bucket: api.Bucket, name: api.UploadName, check?: (usage: api.UploadUsage) => void): Promise<void> {
-    await this.#run(async (change) => {
+    const ended = await this.#run(async (change) => {
       const upload = await this.#row(change, bucket, name);
       check?.(await this.usage(upload));
-      end(change, upload);
+      return endUpload(change, upload);
     });
-    await this.#ended(name.id);
+    await this.#ended(ended);
   }
 
   /** Aborts some uploads of a bucket. Returns false if it had none. */
   async abortSome(bucket: api.Bucket): Promise<boolean> {
     const ids = await this.#run(async (change) => {
       const uploads = (await change.scan(uploadRange(bucket.directory, UPLOAD_ROWS))).map(decodeUpload);
-      for (const upload of uploads) end(change, upload);
-      return uploads.map(({ id }) => id);
+      return uploads.map((upload) => endUpload(change, upload));
     });
     for (const id of ids) await this.#ended(id);
     return ids.length > 0;
@@ -347,7 +358,9 @@ export class Multipart implements api.MultipartUploads {
   }
 }
 
-function end(change: MetadataTransaction, { bucket, key, id }: UploadRow): void {
-  change.delete(uploadKey(bucket, key, id));
-  change.put(endedUploadKey(id), encodeNumber(0));
+/** Returns the number under which the parts wait for their removal. */
+export function endUpload(change: MetadataTransaction, upload: UploadRow): number {
+  change.delete(uploadKey(upload.bucket, upload.key, upload.id));
+  change.put(endedUploadKey(partsIdOf(upload)), encodeNumber(0));
+  return partsIdOf(upload);
 }

@@ -3,6 +3,7 @@
  * A change that the kernel could not be told about is refused here, so no caller needs a guard of its own.
  */
 import type { Time } from '../../base/async/clock.js';
+import { spanOfKey, type KeySpan } from '../../base/data/bucket-layout.js';
 import { allSettled, asOperatingError, OperatingError } from '../../base/errors.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { encodeSetting, featureKey } from '../../index/schema/pool-rows.js';
@@ -11,6 +12,7 @@ import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket, type ObjectChangeFeed, type Outdated } from '../api/object-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 
@@ -59,6 +61,30 @@ export class ObjectChanges implements ObjectChangeFeed {
     const now = this.#options.metadataStore.buckets.get(directory);
     if (now?.name !== name || now.owner !== owner) throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
     return now;
+  }
+
+  /**
+   * Works like `checkBucket`, for the use of one key. In a split bucket, a transaction can change nothing without this call.
+   * @throws ObjectError KeyMoved, KeyMoving
+   */
+  checkKey(given: Bucket, key: string, change?: MetadataTransaction): Bucket {
+    const [bucket, { splitBuckets }] = [this.checkBucket(given), this.#options.metadataStore];
+    if (splitBuckets.layoutOf(bucket.directory) === undefined) return bucket;
+    splitBuckets.check(bucket.directory, spanOfKey(key), change === undefined ? 'read' : 'change');
+    if (change !== undefined) exemptFromLocks(change, 'own-key');
+    return bucket;
+  }
+
+  /** Runs a listing of a span, or of all keys that this partition owns. @throws ObjectError KeyMoved, KeyMoving */
+  async listing<T>(bucket: Bucket, span: KeySpan | undefined, list: (spans: readonly KeySpan[]) => Promise<T>): Promise<T> {
+    const { splitBuckets } = this.#options.metadataStore;
+    if (span === undefined) return list(splitBuckets.ownSpans(this.checkBucket(bucket).directory));
+    splitBuckets.check(this.checkBucket(bucket).directory, span, 'read');
+    const { displacements } = splitBuckets;
+    const listed = await list([span]);
+    // Keys that have moved meanwhile may have been deleted here before the listing reached them.
+    splitBuckets.check(this.checkBucket(bucket).directory, span, 'read');
+    return displacements === splitBuckets.displacements ? listed : this.listing(bucket, span, list);
   }
 
   /** Runs a transaction that may be the first to write a row of an optional feature. */

@@ -4,7 +4,7 @@ import type { Cancel, Clock, Random } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeBucket } from '../../index/schema/bucket-rows.js';
+import { decodeBucket, decodeLayoutRow } from '../../index/schema/bucket-rows.js';
 import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../../index/schema/object-rows.js';
@@ -124,6 +124,14 @@ export class PoolObjects implements api.ObjectStore {
         } catch (error) {
           metadataStore.skipDamaged('a bucket', error);
         }
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.layout, CHANGE_STEP_ROWS), clock))
+      for (const row of rows)
+        try {
+          const { directory, layout, partition } = decodeLayoutRow(row);
+          if (metadataStore.buckets.has(directory)) metadataStore.splitBuckets.setLayout(directory, layout, partition);
+        } catch (error) {
+          metadataStore.skipDamaged('the layout of a bucket', error);
+        }
     await this.accounts.load();
     await metadataStore.loadParts(clock);
     if (metadataStore.buckets.size > 0) metadataStore.features.add('s3');
@@ -168,7 +176,7 @@ export class PoolObjects implements api.ObjectStore {
     const key = keyBytes(text);
     let shown = 0;
     const found = await metadataStore.exclusively(async () => {
-      const bucket = this.changes.checkBucket(given);
+      const bucket = this.changes.checkKey(given, key);
       const row = await findVersion(metadataStore, metadataStore.index, bucket, key, version);
       if (row === undefined) return undefined;
       if (bucket.versioning !== undefined) {
@@ -190,7 +198,9 @@ export class PoolObjects implements api.ObjectStore {
   async list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
     const { metadataStore, clock } = this.#options;
     return readSteadily(this.#options, listedRange(bucket, options), () =>
-      listObjects(new KeyWalker(metadataStore, clock, this.changes.checkBucket(bucket).directory), options),
+      this.changes.listing(bucket, options.span, (spans) =>
+        listObjects(new KeyWalker(metadataStore, clock, bucket.directory), options, spans),
+      ),
     );
   }
 
@@ -216,7 +226,7 @@ export class PoolObjects implements api.ObjectStore {
   /** Refuses an object or a part that certainly does not fit, before its data is sent. @throws QuotaError */
   async #checkQuotas(bucket: api.Bucket, key: string, bytes: number, part?: api.PartName, sender?: api.Owner): Promise<void> {
     const { metadataStore } = this.#options;
-    const replaced = await (part === undefined ? this.#replaced(bucket, key) : this.uploads.inodeOfPart(part));
+    const replaced = await (part === undefined ? this.#replaced(bucket, key) : this.uploads.inodeOfPart(bucket, key, part));
     // A key with a final slash may get a directory that exists.
     const inodes = part === undefined && !key.endsWith('/') ? 1 : 0;
     const added = (freed: InodeRow | undefined): [number, number] =>
@@ -244,7 +254,7 @@ export class PoolObjects implements api.ObjectStore {
     checkMetadata(options.metadata);
     const content = await sealed(draft);
     return this.changes.run(async (change, now) => {
-      const at = { change, now, bucket: this.changes.checkBucket(bucket), key };
+      const at = { change, now, bucket: this.changes.checkKey(bucket, key, change), key };
       return summaryOf(
         key,
         await this.keyTree.put(at, () => content.take(change), content.isEmpty, { storageClass: content.chosenClass, ...options }),
@@ -265,7 +275,7 @@ export class PoolObjects implements api.ObjectStore {
     if ([...changes.values()].some((value) => value !== undefined)) await this.#options.writeBack.room();
     return this.changes.run(async (change, ctime) => {
       change.skipVersioning();
-      const at = { bucket: this.changes.checkBucket(bucket), key };
+      const at = { bucket: this.changes.checkKey(bucket, key, change), key };
       const row = await findVersion(change, change, at.bucket, key, version);
       if (row === undefined) return false;
       check?.(await readMetadata(change, row));
@@ -288,7 +298,7 @@ export class PoolObjects implements api.ObjectStore {
     return this.changes.run(async (change) => {
       change.skipVersioning();
       if (this.classes.numberOf(this.classes.nameOf(storageClass)) !== storageClass) refuse('EINVAL', 'the storage class is not defined');
-      const at = { bucket: this.changes.checkBucket(bucket), key };
+      const at = { bucket: this.changes.checkKey(bucket, key, change), key };
       const row = await findVersion(change, change, at.bucket, key, version);
       precondition?.(row && summaryOf(key, row));
       if (row === undefined || isDirectory(row.mode)) return false;
@@ -302,7 +312,7 @@ export class PoolObjects implements api.ObjectStore {
   async delete(bucket: api.Bucket, text: string, options: api.DeleteOptions = {}): Promise<api.Deleted> {
     const key = keyBytes(text);
     const deleted = await this.changes.run((change, now) =>
-      this.keyTree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, options),
+      this.keyTree.delete({ change, now, bucket: this.changes.checkKey(bucket, key, change), key }, options),
     );
     await this.keyMover.afterDeletion(bucket);
     return deleted;

@@ -74,8 +74,8 @@ export class UploadCensus {
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.upload, UPLOAD_ROWS), clock))
       for (const row of rows)
         try {
-          const { bucket, id, created } = decodeUpload(row);
-          const own = await partsOf(this.options, id);
+          const { bucket, id, partsId = id, created } = decodeUpload(row);
+          const own = await partsOf(this.options, partsId);
           const { count = 0, bytes = 0, oldestMs = Infinity } = totals.get(bucket) ?? {};
           totals.set(bucket, { count: count + 1, bytes: bytes + own.bytes, oldestMs: Math.min(oldestMs, toMs(created)) });
           scanned += 1 + own.parts;

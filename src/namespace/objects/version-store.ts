@@ -1,6 +1,7 @@
 /** Finds, lists, restores and locks the versions of keys. Every id that a caller learns here stays valid until it is deleted by id (I12). */
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
+import { spanOfKey, type KeySpan } from '../../base/data/bucket-layout.js';
 import { pages } from '../../index/kv/pages.js';
 import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { bucketVersionRange, decodeVersion, versionKey, versionRange, type VersionRow } from '../../index/schema/version-rows.js';
@@ -20,7 +21,7 @@ import { findObject, summaryOf, type TreeReader } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes, toText } from './keys.js';
-import { collect, inBytes, keyRange, type Listed, listedRange } from './listing.js';
+import { collect, inBytes, keyRange, type Listed, listedRange, within } from './listing.js';
 import { readMetadata } from './metadata.js';
 import type { MountVersions } from './mount-versions.js';
 import type { ObjectChanges } from './object-changes.js';
@@ -67,12 +68,15 @@ export class VersionStore implements api.Versions {
   }
 
   list(bucket: api.Bucket, options: Parameters<api.Versions['list']>[1]): Promise<api.VersionListing> {
-    return readSteadily(this.#options, listedRange(bucket, options), () => this.#list(bucket, options));
+    return readSteadily(this.#options, listedRange(bucket, options), () =>
+      this.#options.changes.listing(bucket, options.span, (spans) => this.#list(bucket, options, spans)),
+    );
   }
 
   async #list(
     bucket: api.Bucket,
     given: api.ListOptions & { readonly afterVersion?: api.VersionId | undefined },
+    spans: readonly KeySpan[],
   ): Promise<api.VersionListing> {
     const options = inBytes(given);
     const { limit } = options;
@@ -80,7 +84,7 @@ export class VersionStore implements api.Versions {
     // A key that was found may have no versions left to list, so a page can take several rounds.
     for (let after: string | undefined = options.after; after !== undefined && items.length <= limit;) {
       const continues = after === options.after && given.afterVersion !== undefined;
-      const keys = await this.#keys(bucket, { ...options, after, limit: limit + 1 - items.length }, continues ? after : undefined);
+      const keys = await this.#keys(bucket, spans, { ...options, after, limit: limit + 1 - items.length }, continues ? after : undefined);
       for (const [at, { key, row }] of keys.found.entries()) {
         if (items.length > limit) break;
         const afterVersion = key === options.after ? given.afterVersion : undefined;
@@ -102,6 +106,7 @@ export class VersionStore implements api.Versions {
   /** Returns the first keys and common prefixes that have a file or a version row. It takes no lock. */
   async #keys(
     bucket: api.Bucket,
+    spans: readonly KeySpan[],
     options: api.ListOptions,
     first: string | undefined,
   ): Promise<{ found: Listed<unknown>[]; hasMore: boolean }> {
@@ -113,7 +118,7 @@ export class VersionStore implements api.Versions {
     const byKey = new Map<string, Listed<unknown>>();
     // A key can move between the table and the tree in both directions. In this order, one of the walks finds it.
     for (const keys of [older, walker.escaped, walker.paths, older])
-      for (const item of await collect<unknown>(keys, options, first)) byKey.set(item.key, item);
+      for (const item of await collect(within<unknown>(spans, keys), options, first)) byKey.set(item.key, item);
     const found = [...byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
     return { found: found.slice(0, options.limit), hasMore: found.length > options.limit };
   }
@@ -134,7 +139,9 @@ export class VersionStore implements api.Versions {
   }
 
   async of(bucket: api.Bucket, key: string, limit: number, after?: api.VersionId): Promise<api.ListedVersion[]> {
-    return this.#settled(await readSteadily(this.#options, keyRange(bucket, key), () => this.#of(bucket, keyBytes(key), limit, after)));
+    const read = (): Promise<api.ListedVersion[]> =>
+      this.#options.changes.listing(bucket, spanOfKey(keyBytes(key)), () => this.#of(bucket, keyBytes(key), limit, after));
+    return this.#settled(await readSteadily(this.#options, keyRange(bucket, key), read));
   }
 
   async #settled(versions: api.ListedVersion[]): Promise<api.ListedVersion[]> {
@@ -191,7 +198,7 @@ export class VersionStore implements api.Versions {
     const { metadataStore, changes, mountVersions } = this.#options;
     const key = keyBytes(text);
     const row = await metadataStore.exclusively(async () => {
-      const { directory, versioning } = changes.checkBucket(bucket);
+      const { directory, versioning } = changes.checkKey(bucket, key);
       if (versioning === undefined) return undefined;
       if (version !== undefined) return olderVersion(metadataStore.index, directory, key, version);
       return (await findObject(metadataStore, directory, key)) ? undefined : newestOlder(metadataStore.index, directory, key);
@@ -204,7 +211,7 @@ export class VersionStore implements api.Versions {
     const { metadataStore, changes, tree } = this.#options;
     const key = keyBytes(text);
     const find = (change: MetadataTransaction): Promise<InodeRow | undefined> =>
-      findVersion(change, change, changes.checkBucket(bucket), key, version);
+      findVersion(change, change, changes.checkKey(bucket, key, change), key, version);
     const source = await changes.run(find);
     if (source === undefined) return undefined;
     const unchanged = async (change: MetadataTransaction): Promise<InodeRow> => {
@@ -243,7 +250,7 @@ export class VersionStore implements api.Versions {
     /** Returns the row with its future lock if the mount is writing the file, whose changes must then be committed first. */
     const attempt = (flushed: Ino | undefined): Promise<boolean | InodeRow> =>
       changes.run(async (change, now) => {
-        const bucket = changes.checkBucket(given);
+        const bucket = changes.checkKey(given, key, change);
         checkObjectLock(bucket);
         const row = await findVersion(change, change, bucket, key, version);
         if (row === undefined) return false;

@@ -100,7 +100,7 @@ export class PoolOutbox implements Outbox {
   setRules(given: Bucket, edit: (old: BucketRules) => Partial<BucketRules>): Promise<BucketRules> {
     const { metadataStore, objects } = this.#options;
     const { changes, buckets } = objects();
-    return changes.run(async (change) => {
+    return buckets.change(given, async (change) => {
       const bucket = changes.checkBucket(given);
       const [wanted, queues] = [edit(rulesOf(bucket)), new QueueChange(this.#queues, change)];
       const find = (name: string): TargetRow | undefined => queues.get(name)?.target;
@@ -121,6 +121,11 @@ export class PoolOutbox implements Outbox {
       queues.finish();
       return rulesOf(buckets.putIn(change, { ...bucket, settings }));
     });
+  }
+
+  /** Lets a transaction of another component change the queues. It must call `finish`, and raise no event. */
+  queuesIn(change: MetadataTransaction): QueueChange {
+    return new QueueChange(this.#queues, change);
   }
 
   async replicationStatus({ directory }: Bucket, key: string, version: number): Promise<ReplicationStatus | undefined> {

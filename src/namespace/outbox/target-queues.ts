@@ -1,5 +1,6 @@
 /** Defines targets, hands out the events of their queues, and records what they have received. It contacts no target. */
 import type { Clock } from '../../base/async/clock.js';
+import { spanOfKey } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
 import {
   type CopyState,
@@ -14,6 +15,7 @@ import {
 } from '../../index/schema/outbox-rows.js';
 import { toMs } from '../api/locks.js';
 import type { Bucket, VersionId } from '../api/object-store.js';
+import { FROZEN_POLL_MS } from '../limits.js';
 import { olderVersion } from '../objects/history.js';
 import { toBytes } from '../objects/keys.js';
 import type { ObjectChanges } from '../objects/object-changes.js';
@@ -25,7 +27,7 @@ import { type Queue, QueueChange, type Queues } from './queues.js';
 
 export interface TargetQueuesOptions {
   readonly metadataStore: MetadataStore;
-  readonly clock: Pick<Clock, 'now' | 'yield'>;
+  readonly clock: Pick<Clock, 'now' | 'yield' | 'sleep'>;
   readonly queues: Queues;
   readonly changes: () => ObjectChanges;
 }
@@ -114,6 +116,15 @@ export class TargetQueues {
         return { number, event: metadataStore.skipDamaged('an event', error) };
       }
     });
+  }
+
+  /** Runs `copy` unless the key belongs to another partition. The key cannot move meanwhile, so its copies arrive in order. */
+  async whileOwned({ directory }: Bucket, text: string, copy: () => Promise<void>): Promise<void> {
+    const [{ splitBuckets }, use] = [this.#options.metadataStore, { directory, key: toBytes(text) }];
+    while (splitBuckets.isFrozen(directory, spanOfKey(use.key), 'copy')) await this.#options.clock.sleep(FROZEN_POLL_MS);
+    if (!splitBuckets.owns(directory, use.key)) return;
+    splitBuckets.copying.add(use);
+    await copy().finally(() => splitBuckets.copying.delete(use));
   }
 
   replicationOf({ bucket, key, version }: VersionName): Promise<ReplicationRow> {

@@ -14,7 +14,6 @@ import { S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket, Draft, Metadata, Owner } from '../api/object-store.js';
 import type { FileReader, Path, PathListing, PathListOptions, PathStore } from '../api/path-store.js';
-import { ReplicaError } from '../api/replica-error.js';
 import type { Snapshot } from '../api/snapshots.js';
 import { ContentDraft, sealed, type DraftOptions } from '../objects/content-draft.js';
 import { walk, type TreeReader, type Walk } from '../objects/key-lookup.js';
@@ -24,7 +23,7 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
 import { directory, entry, fresh, target, type Directories } from '../tree/directories.js';
 import { makeDirectory, newRow, publishFile } from '../tree/entries.js';
-import { descend, leadsIntoReplica } from '../tree/replica-directories.js';
+import { descend, checkWritablePath } from '../tree/replica-directories.js';
 import { checkPath, PathReader, resolve, type PathReaderOptions } from './path-reader.js';
 
 /** The directories that one change may make. They must fit in one transaction, and in the mount's record of outdated names. */
@@ -84,7 +83,7 @@ export class PoolPaths implements PathStore {
       throw new OperatingError('EROFS', 'only the mount can change files while the pool is mounted with the fuse-native binding', {
         hint: 'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
       });
-    if (await leadsIntoReplica(this.options.metadataStore, ROOT_INO, path)) throw new ReplicaError();
+    await checkWritablePath(this.options.metadataStore, path);
   }
 
   /** Reads a path. Without a snapshot that is the live tree, or the old state of a replica that is changing. */

@@ -34,7 +34,7 @@ const EMPTY_ROW = draftOf({
 export class ReplicaLinks {
   /** @param holding the holding directory, or 0 until one is needed */
   constructor(
-    private readonly parts: ReceiverParts,
+    private readonly parts: Pick<ReceiverParts, 'metadataStore'>,
     private readonly change: MetadataTransaction,
     private readonly top: Ino,
     public holding: Ino,

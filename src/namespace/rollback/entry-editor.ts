@@ -119,8 +119,8 @@ export class EntryEditor {
 
   /** Returns true if a replica or a bucket with versioning holds the directory, or is the directory. */
   #isEnclosed(above: readonly Ino[]): boolean {
-    const { buckets, replicas } = this.run.parts.metadataStore;
-    return above.some((ino) => replicas.get(ino) !== undefined || buckets.get(ino)?.versioning !== undefined);
+    const { metadataStore } = this.run.parts;
+    return above.some((ino) => metadataStore.isReadOnlyTree(ino) || metadataStore.buckets.get(ino)?.versioning !== undefined);
   }
 
   /** Moves the source's own inode back from its present name. Returns false if that is not possible, so that a copy is needed. */

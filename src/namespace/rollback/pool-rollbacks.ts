@@ -5,7 +5,6 @@ import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { changedInode, ROOT_INO } from '../../index/schema/inode-row.js';
 import { S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
-import { ReplicaError } from '../api/replica-error.js';
 import type { RollbackOptions, RollbackProgress, Rollbacks } from '../api/rollback.js';
 import type { Snapshot } from '../api/snapshots.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
@@ -13,7 +12,7 @@ import type { Path } from '../snapshots/restore-run.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { checkName } from '../tree/directories.js';
-import { leadsIntoReplica } from '../tree/replica-directories.js';
+import { checkWritablePath } from '../tree/replica-directories.js';
 import { BucketMatcher } from './bucket-matcher.js';
 import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
 import { EntryEditor, type Surroundings } from './entry-editor.js';
@@ -41,7 +40,7 @@ export class PoolRollbacks implements Rollbacks {
       );
     if (!snapshot.full && metadataStore.buckets.size > 0)
       refuse('ENOTSUP', 'an earlier release took the snapshot, so it holds no buckets or versions', 'Use "ostraka snapshot restore".');
-    if (await leadsIntoReplica(metadataStore, ROOT_INO, path)) throw new ReplicaError();
+    await checkWritablePath(metadataStore, path);
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
     let [old, live]: [Ino, Ino | undefined] = [ROOT_INO, ROOT_INO];
     for (const name of path) {

@@ -146,12 +146,12 @@ export class TreeMatcher {
   }
 
   #isReplica(row: InodeRow | undefined): boolean {
-    return row !== undefined && this.run.parts.metadataStore.replicas.get(row.ino) !== undefined;
+    return row !== undefined && this.run.parts.metadataStore.isReadOnlyTree(row.ino);
   }
 
   /** A replica is reported in the second pass, which reaches it once. */
   #leaveReplica({ path }: Place): false {
-    if (!this.#isFirstPass) this.run.omit(path, 'path', 'the directory is a replica, which only its sender changes');
+    if (!this.#isFirstPass) this.run.omit(path, 'path', 'the directory is a replica or a split bucket, and so read-only');
     return false;
   }
 

@@ -12,7 +12,7 @@ import { hasLock } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { CONTROL_NAME, type Ino } from '../api/namespace.js';
 import { ReplicaError } from '../api/replica-error.js';
-import { leadsIntoReplica } from '../tree/replica-directories.js';
+import { checkWritablePath } from '../tree/replica-directories.js';
 import { ACL_ENTRY } from '../api/object-store.js';
 import type { RestoreOptions, RestoreProgress, Snapshot } from '../api/snapshots.js';
 import { LINKS_MAX, RESTORED_LINKS_MAX } from '../limits.js';
@@ -75,7 +75,7 @@ export class Restore {
       throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
         hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
       });
-    if (await leadsIntoReplica(this.parts.metadataStore, ROOT_INO, to)) throw new ReplicaError();
+    await checkWritablePath(this.parts.metadataStore, to);
     await this.#settings.load();
     await this.#buckets.load();
     const sources = await this.#walk(from);
@@ -215,6 +215,7 @@ export class Restore {
     if (!isDirectory(source.mode)) return this.#file(source, await placeOfKey(this.#run, source, place));
     const { ino, isNew } = place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
     if (this.parts.metadataStore.replicas.get(ino) !== undefined) throw new ReplicaError();
+    if (this.parts.metadataStore.splitBuckets.get(ino) !== undefined) throw this.parts.metadataStore.splitBuckets.refusal();
     if (isNew) this.#run.progress.files++;
     else await this.#checkMergeable(source, await this.#row(ino));
     await this.#fill(source, ino, place);

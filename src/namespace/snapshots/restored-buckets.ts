@@ -53,7 +53,9 @@ function differingSettings(a: Bucket, b: Bucket): string[] {
     defaultRetention: 'retention',
   };
   const names = Object.keys(fields) as (keyof typeof fields)[];
-  const settings = [...new Set([...a.settings.keys(), ...b.settings.keys()])].filter((name) => name !== ACCESS_SETTINGS.objectAcls);
+  const settings = [...new Set([...a.settings.keys(), ...b.settings.keys()])].filter(
+    (name) => name !== ACCESS_SETTINGS.objectAcls && name !== ACCESS_SETTINGS.aclId,
+  );
   return [
     ...names.flatMap((name) => (isDeepStrictEqual(a[name], b[name]) ? [] : fields[name])),
     ...settings.filter((name) => a.settings.get(name) !== b.settings.get(name)),
@@ -124,6 +126,7 @@ export class RestoredBuckets {
       if (kept !== policy) leftOut.push('the Allow statements of its policy, which may have been withdrawn since');
       if (settings.delete(ACCESS_SETTINGS.acl)) leftOut.push('its ACL, which may have been withdrawn since');
     }
+    settings.delete(ACCESS_SETTINGS.aclId);
     if (settings.delete(ACCESS_SETTINGS.objectAcls)) leftOut.push('the ACLs of its objects, which ended with the deleted bucket');
     const owner = (await this.#wasDeleted(saved.owner)) ? '' : saved.owner;
     if (owner !== saved.owner) leftOut.push(`its owner, because the user "${saved.owner}" was deleted since`);

@@ -41,6 +41,7 @@ import { guardReplicas } from './replica-guard.js';
 import { ReplicaSet } from './replica-set.js';
 import { SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
+import { SplitBuckets } from './split-buckets.js';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
 /** An ETag has room for a change count of 48 bits, and an epoch has 20. */
@@ -52,6 +53,7 @@ export class MetadataStore {
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
   readonly replicas: ReplicaSet = new ReplicaSet(this);
+  readonly splitBuckets: SplitBuckets = new SplitBuckets(this);
   /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
   readonly quotas = new Quotas(this.buckets);
@@ -156,6 +158,15 @@ export class MetadataStore {
 
   get hasLocks(): boolean {
     return this.features.has('locks');
+  }
+
+  get hasReadOnlyTrees(): boolean {
+    return this.replicas.size + this.splitBuckets.size > 0;
+  }
+
+  /** Returns true for the directory of a replica or of a split bucket. */
+  isReadOnlyTree(directory: number): boolean {
+    return (this.replicas.get(directory) ?? this.splitBuckets.get(directory)) !== undefined;
   }
 
   get hasOutbox(): boolean {

@@ -104,6 +104,7 @@ export interface CommittedState {
   readonly classes: ClassSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
   readonly replicas: ReplicaSet;
+  readonly hasReadOnlyTrees: boolean;
   readonly countsChanges: boolean;
   readonly changesMin: number;
   readonly hasLocks: boolean;
@@ -131,7 +132,7 @@ export class MetadataTransaction implements Transaction {
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
   readonly replicas: ReplicaSet;
-  /** The same for `replica-guard.ts`, which runs only if the pool has a replica. */
+  /** The same for `replica-guard.ts`, which runs only if the pool has a replica or a split bucket. */
   readonly replicaKeys: WrittenKey[] | undefined;
   /** The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook does not run. */
   unlinked: Set<number> | undefined;
@@ -160,7 +161,7 @@ export class MetadataTransaction implements Transaction {
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
     this.replicas = metadataStore.replicas;
     this.reports = metadataStore.hasOutbox ? new KeyReports() : undefined;
-    this.replicaKeys = this.replicas.size > 0 ? [] : undefined;
+    this.replicaKeys = metadataStore.hasReadOnlyTrees ? [] : undefined;
   }
 
   /** The estimated size of the log entry. */

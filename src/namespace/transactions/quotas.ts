@@ -68,6 +68,8 @@ function effective(get: Lookup, quota: number): number {
 export class Quotas {
   /** The inodes of the parts of completed uploads, until they are removed. The completions in progress bound them. */
   readonly joinedParts = new Set<number>();
+  /** For the quota of a split bucket, the usage that the other partitions have last reported. */
+  readonly elsewhere = new Map<number, Usage>();
   readonly #rows = new Map<number, Quota>();
   /** Bytes that were written and will count once they are committed. */
   readonly #reservedBytes = new Map<number, number>();
@@ -107,11 +109,17 @@ export class Quotas {
     if (isPart(row)) for (const [at, quota] of this.chain(row.quota)) this.#rows.set(at, exempted(quota, 1, 0));
   }
 
+  /** Returns the usage that counts against a quota's limits, in all partitions. */
+  totalUsage(quota: number, row: Quota | undefined): Usage {
+    const [own, other] = [row === undefined ? NOTHING : usageOf(row), this.elsewhere.get(quota)];
+    return other === undefined ? own : { bytes: own.bytes + other.bytes, inodes: own.inodes + other.inodes };
+  }
+
   /** Returns what may still be added under a quota, less the reserved bytes. It is Infinity if there is no limit. */
   room(quota: number): Usage {
     let [bytes, inodes] = [Infinity, Infinity];
     for (const [at, row] of chain(this.#get, quota)) {
-      const used = usageOf(row);
+      const used = this.totalUsage(at, row);
       if (row.bytesMax !== undefined) bytes = Math.min(bytes, row.bytesMax - used.bytes - (this.#reservedBytes.get(at) ?? 0));
       if (row.inodesMax !== undefined) inodes = Math.min(inodes, row.inodesMax - used.inodes);
     }
@@ -121,7 +129,7 @@ export class Quotas {
   /** Returns the error for an addition that certainly does not fit under a quota, which names the innermost limit in its way. */
   refusal(quota: number, bytes: number, inodes = 0): QuotaError | undefined {
     for (const [at, row] of chain(this.#get, quota)) {
-      const used = usageOf(row);
+      const used = this.totalUsage(at, row);
       const limit = exceededLimit(row, { ...used, bytes: used.bytes + (this.#reservedBytes.get(at) ?? 0) }, { bytes, inodes });
       if (limit !== undefined) return this.error(at, limit);
     }
@@ -266,9 +274,8 @@ export class QuotaChange {
   }
 
   #checkLimits(quota: number, row: Quota): void {
-    const committed = this.#quotas.get(quota);
-    const before = committed === undefined ? NOTHING : usageOf(committed);
-    const limit = limitOfGrowth(row, before, usageOf(row), this.#joinedBytes?.get(quota));
+    const before = this.#quotas.totalUsage(quota, this.#quotas.get(quota));
+    const limit = limitOfGrowth(row, before, this.#quotas.totalUsage(quota, row), this.#joinedBytes?.get(quota));
     if (limit !== undefined) throw this.#quotas.error(quota, limit);
   }
 }

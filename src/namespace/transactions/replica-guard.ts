@@ -4,6 +4,8 @@
  *
  * It allows what belongs to this pool and not to the copy: quotas, storage classes, the places of data, and the end of an upload. It also
  * allows the removal and the renaming of a name that a file has outside the replica.
+ *
+ * The directory of a split bucket is guarded in the same way, except against changes of its settings and of this partition's keys.
  */
 import { Buffer } from 'node:buffer';
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
@@ -13,39 +15,46 @@ import { changedInode, INODE_CLASS_MASK, INODE_HAD_NAMES, type InodeRow } from '
 import { parseExtentKey, TABLES } from '../../index/schema/tables.js';
 import { sameTime } from '../api/file-clock.js';
 import { isDirectory } from '../api/modes.js';
-import { ReplicaError } from '../api/replica-error.js';
 import { nameOf } from './entry-names.js';
 import { isExempt } from './lock-changes.js';
 import type { MetadataTransaction, WrittenKey } from './metadata-transaction.js';
-import type { ReplicaRows } from './replica-set.js';
+import type { ReadOnlyTrees, ReplicaRows } from './replica-set.js';
 
 const LOCAL_FLAGS = INODE_CLASS_MASK | INODE_HAD_NAMES;
 
+type Trees = ReadOnlyTrees<unknown>;
+
 /** @throws ReplicaError */
-export function guardReplicas(change: MetadataTransaction, committed: ReplicaRows): Awaitable<void> {
+export function guardReplicas(change: MetadataTransaction, committed: ReplicaRows & { readonly splitBuckets: Trees }): Awaitable<void> {
   if (isExempt(change, 'replica') || isExempt(change, 'layout') || isExempt(change, 'repair')) return;
-  const { replicas } = change;
-  const names = each(change.names.values(), ({ parent, name }) =>
-    when(refuseIn(replicas.around(parent)), () => when(committed.dirent(parent, name), (old) => refuseIn(replicas.get(old?.ino ?? 0)))),
-  );
-  const inodes = when(names, () =>
-    each(change.inodes, ([ino, after]) => when(change.before(ino), (before) => before && checkInode(change, before, after))),
-  );
-  return when(inodes, () => each(change.replicaKeys ?? [], (key) => checkKey(change, committed, key)));
+  const sets = isExempt(change, 'own-key') ? [change.replicas] : [change.replicas, committed.splitBuckets];
+  return each(sets, (trees) => (trees.size === 0 ? undefined : guard(change, committed, trees)));
 }
 
-function refuseIn(replica: Awaitable<unknown>): Awaitable<void> {
-  return when(replica, (found) => {
-    if (found !== undefined) throw new ReplicaError();
+function guard(change: MetadataTransaction, committed: ReplicaRows, trees: Trees): Awaitable<void> {
+  const names = each(change.names.values(), ({ parent, name }) =>
+    when(refuseIn(trees, trees.around(parent)), () =>
+      when(committed.dirent(parent, name), (old) => refuseIn(trees, trees.get(old?.ino ?? 0))),
+    ),
+  );
+  const inodes = when(names, () =>
+    each(change.inodes, ([ino, after]) => when(change.before(ino), (before) => before && checkInode(change, trees, before, after))),
+  );
+  return when(inodes, () => each(change.replicaKeys ?? [], (key) => checkKey(change, committed, trees, key)));
+}
+
+function refuseIn(trees: Trees, top: Awaitable<unknown>): Awaitable<void> {
+  return when(top, (found) => {
+    if (found !== undefined) throw trees.refusal();
   });
 }
 
-function checkInode(change: MetadataTransaction, before: InodeRow, after: InodeRow | undefined): Awaitable<void> {
+function checkInode(change: MetadataTransaction, trees: Trees, before: InodeRow, after: InodeRow | undefined): Awaitable<void> {
   // The name or the version that an inode loses is judged instead.
   if (after === undefined || (after.links < before.links && !isDirectory(before.mode))) return;
-  if (!looksSame(before, after)) return refuseIn(change.replicas.of(before));
+  if (!looksSame(before, after)) return refuseIn(trees, trees.of(before));
   if (after.parent === before.parent) return;
-  return when(change.replicas.of(before), (replica) => (replica === undefined ? undefined : keepHint(change, before, after)));
+  return when(trees.of(before), (replica) => (replica === undefined ? undefined : keepHint(change, before, after)));
 }
 
 /** A name outside the replica was renamed. The row must go on leading to the name inside, or the file would become writable. */
@@ -61,24 +70,23 @@ function looksSame(a: InodeRow, b: InodeRow): boolean {
   return access && content && times && a.links === b.links && ((a.flags ^ b.flags) & ~LOCAL_FLAGS) === 0;
 }
 
-function checkKey(change: MetadataTransaction, committed: ReplicaRows, { key, isDeleted }: WrittenKey): Awaitable<void> {
-  const { replicas } = change;
+function checkKey(change: MetadataTransaction, committed: ReplicaRows, trees: Trees, { key, isDeleted }: WrittenKey): Awaitable<void> {
   if (key[0] === TABLES.bucket) return checkBucket(change, committed, Buffer.from(key));
   const number = new KeyReader(key).number();
   if (key[0] === TABLES.upload && isDeleted) return;
-  if (key[0] === TABLES.upload || key[0] === TABLES.version) return refuseIn(replicas.around(number));
+  if (key[0] === TABLES.upload || key[0] === TABLES.version) return refuseIn(trees, trees.around(number));
   return when(change.before(number), (before) =>
     when(change.inode(number), (after) => {
       if (before === undefined || after === undefined || after.links === 0) return;
       const extent = key[0] === TABLES.extent ? parseExtentKey(key) : undefined;
       // The file does not show an extent that is garbage or that a snapshot has saved.
       if (extent !== undefined && (extent.generation !== before.generation || extent.offset >= before.size)) return;
-      return refuseIn(replicas.of(before));
+      return refuseIn(trees, trees.of(before));
     }),
   );
 }
 
 async function checkBucket(change: MetadataTransaction, { index }: ReplicaRows, key: Buffer): Promise<void> {
   for (const value of [await index.get(key), await change.get(key)])
-    if (value !== undefined) await refuseIn(change.replicas.around(decodeBucket({ key, value }).directory));
+    if (value !== undefined) await refuseIn(change.replicas, change.replicas.around(decodeBucket({ key, value }).directory));
 }

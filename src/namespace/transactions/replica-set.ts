@@ -11,6 +11,7 @@ import { decodeReplica, type ReplicaRow } from '../../index/schema/replica-rows.
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import { isDirectory } from '../api/modes.js';
+import { ReplicaError } from '../api/replica-error.js';
 import { DIRECTORY_DEPTH_MAX, REPLICA_MEMBERS_MAX } from '../limits.js';
 
 /** The committed rows. */
@@ -26,59 +27,36 @@ export const SPOOL_SESSION = 0;
 /** Returns true while the live rows of a replica are a mixture of two states. Readers must then see the snapshot `receipt.before`. */
 export const isChanging = (row: ReplicaRow | undefined): boolean => row?.receipt?.phase === 'applying' || row?.receipt?.phase === 'undoing';
 
-export class ReplicaSet {
-  /** The replica that `isChanging`. A pool has at most one. */
-  changing: ReplicaRow | undefined;
-  /** Counts how often a replica has begun or ceased to be `changing`. */
-  transitions = 0;
-  /** Is called when a replica has begun or ended. */
-  onChange: (() => void) | undefined;
-  readonly #rows = new Map<number, ReplicaRow>();
-  /** The replica around each directory, or 0. No directory moves into or out of a replica, so this holds until one begins or ends. */
+/** A set of directories whose trees `replica-guard.ts` keeps from changing. */
+export abstract class ReadOnlyTrees<Row> {
+  readonly #rows = new Map<number, Row>();
+  /** The tree around each directory, or 0. No directory moves into or out of a tree, so this holds until one begins or ends. */
   #around: LRUCache<number, number> | undefined;
 
   constructor(private readonly committed: ReplicaRows) {}
 
-  /** Reads the rows, and returns a description of the damage if one cannot be read. */
-  async load(index: Pick<IndexStore, 'scan'>): Promise<string | undefined> {
-    let damage: string | undefined;
-    for await (const rows of pages(index, tableRange(TABLES.replica, CHANGE_STEP_ROWS)))
-      for (const row of rows)
-        try {
-          const replica = decodeReplica(row);
-          this.set(replica.directory, replica);
-        } catch (error) {
-          if (!(error instanceof DecodeError)) throw error;
-          damage = `the row of a replica cannot be read: ${error.message}`;
-        }
-    return damage;
-  }
+  abstract refusal(): ReplicaError;
 
   get size(): number {
     return this.#rows.size;
   }
 
-  get(directory: number): ReplicaRow | undefined {
+  get(directory: number): Row | undefined {
     return this.#rows.get(directory);
   }
 
-  all(): ReplicaRow[] {
+  all(): Row[] {
     return [...this.#rows.values()];
   }
 
   /** Records a committed row; undefined removes it. */
-  set(directory: number, row: ReplicaRow | undefined): void {
-    const was = this.#rows.get(directory);
-    if ((was === undefined) !== (row === undefined)) this.#around = undefined;
-    if (isChanging(was) !== isChanging(row)) this.transitions++;
+  set(directory: number, row: Row | undefined): void {
+    if (this.#rows.has(directory) !== (row !== undefined)) this.#around = undefined;
     if (row === undefined) this.#rows.delete(directory);
     else this.#rows.set(directory, row);
-    if (isChanging(row)) this.changing = row;
-    else if (this.changing?.directory === directory) this.changing = undefined;
-    if ((was === undefined) !== (row === undefined)) this.onChange?.();
   }
 
-  /** Returns the directory of the replica that a directory is, or lies in. */
+  /** Returns the top of the tree that a directory is, or lies in. */
   around(directory: number): Awaitable<number | undefined> {
     if (this.size === 0) return undefined;
     const cache = (this.#around ??= new LRUCache({ max: REPLICA_MEMBERS_MAX }));
@@ -99,12 +77,49 @@ export class ReplicaSet {
     });
   }
 
-  /** Returns the directory of the replica that has an inode. An older version belongs to its bucket, and an orphan to no replica. */
+  /** Returns the top of the tree that has an inode. An older version belongs to its bucket, and an orphan to no tree. */
   of({ ino, mode, links, flags, parent }: InodeRow): Awaitable<number | undefined> {
     if (this.size === 0 || links === 0) return undefined;
     if ((flags & INODE_HIDDEN) === 0) return this.around(isDirectory(mode) ? ino : parent);
     const key = versionLinkKey(ino);
     return when(this.committed.index.get(key), (value) => value && this.around(decodeVersionLink({ key, value }).bucket));
+  }
+}
+
+export class ReplicaSet extends ReadOnlyTrees<ReplicaRow> {
+  /** The replica that `isChanging`. A pool has at most one. */
+  changing: ReplicaRow | undefined;
+  /** Counts how often a replica has begun or ceased to be `changing`. */
+  transitions = 0;
+  /** Is called when a replica has begun or ended. */
+  onChange: (() => void) | undefined;
+
+  refusal(): ReplicaError {
+    return new ReplicaError();
+  }
+
+  /** Reads the rows, and returns a description of the damage if one cannot be read. */
+  async load(index: Pick<IndexStore, 'scan'>): Promise<string | undefined> {
+    let damage: string | undefined;
+    for await (const rows of pages(index, tableRange(TABLES.replica, CHANGE_STEP_ROWS)))
+      for (const row of rows)
+        try {
+          const replica = decodeReplica(row);
+          this.set(replica.directory, replica);
+        } catch (error) {
+          if (!(error instanceof DecodeError)) throw error;
+          damage = `the row of a replica cannot be read: ${error.message}`;
+        }
+    return damage;
+  }
+
+  override set(directory: number, row: ReplicaRow | undefined): void {
+    const was = this.get(directory);
+    if (isChanging(was) !== isChanging(row)) this.transitions++;
+    super.set(directory, row);
+    if (isChanging(row)) this.changing = row;
+    else if (this.changing?.directory === directory) this.changing = undefined;
+    if ((was === undefined) !== (row === undefined)) this.onChange?.();
   }
 
   isSpool(ino: number): boolean {

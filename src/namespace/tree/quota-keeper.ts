@@ -93,7 +93,7 @@ export class QuotaKeeper {
     for (;;) {
       const { value: done } = await metadataStore.change(async (change) => {
         if (this.#sweeping.has(ino)) return false;
-        return setStep(change, metadataStore.quotas.size, ino, limits);
+        return setQuotaIn(change, metadataStore.quotas.size, ino, limits);
       });
       this.resume();
       if (done) return;
@@ -161,7 +161,12 @@ export class QuotaKeeper {
 }
 
 /** Returns false if the caller must wait until the directory's previous quota is gone. */
-async function setStep(change: MetadataTransaction, count: number, ino: Ino, { inodesMax, bytesMax }: QuotaLimits): Promise<boolean> {
+export async function setQuotaIn(
+  change: MetadataTransaction,
+  count: number,
+  ino: Ino,
+  { inodesMax, bytesMax }: QuotaLimits,
+): Promise<boolean> {
   const inode = await directory(change, ino);
   const before = change.quotas.get(ino);
   if (before?.state === 'clearing') return false;

@@ -1,8 +1,10 @@
 /** Finds the replica on a path, and keeps readers by key from seeing one while it changes. */
 import type { Clock } from '../../base/async/clock.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError } from '../api/object-store.js';
+import { ReplicaError } from '../api/replica-error.js';
 import { REPLICA_POLL_MS, REPLICA_WAIT_MS } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
@@ -26,6 +28,20 @@ export async function descend(
 /** Returns true if a path is a replica, lies in one, or would if it existed. */
 export async function leadsIntoReplica(metadataStore: MetadataStore, from: Ino, names: readonly string[]): Promise<boolean> {
   return metadataStore.replicas.size > 0 && (await descend(metadataStore, from, names)).replica !== undefined;
+}
+
+/** @throws ReplicaError if the inode lies in a split bucket */
+export async function checkNotSplit(metadataStore: MetadataStore, ino: Ino): Promise<void> {
+  const [{ splitBuckets }, row] = [metadataStore, await metadataStore.inode(ino)];
+  if (row !== undefined && (await splitBuckets.of(row)) !== undefined) throw splitBuckets.refusal();
+}
+
+/** @throws ReplicaError if a path from the root leads into a replica or a split bucket */
+export async function checkWritablePath(metadataStore: MetadataStore, names: readonly string[]): Promise<void> {
+  if (!metadataStore.hasReadOnlyTrees) return;
+  const { directory, replica } = await descend(metadataStore, ROOT_INO, names);
+  if (replica !== undefined) throw new ReplicaError();
+  await checkNotSplit(metadataStore, directory);
 }
 
 /** What a request reads: one key of a bucket, or the keys with a prefix. */

@@ -18,7 +18,7 @@ import { partitionName } from '../../cluster/api/partition-name.js';
 import type { FileServer } from '../../cluster/files/file-server.js';
 import { FILES_SERVICE } from '../../cluster/files/protocol.js';
 import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
-import { BucketMap, partitionIn } from '../../cluster/partitions/bucket-map.js';
+import { BucketMap } from '../../cluster/partitions/bucket-map.js';
 import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../cluster/partitions/calls.js';
 import { ACCOUNTS_POLL_MS, COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../cluster/partitions/limits.js';
 import { introduceIfNew, type Templates } from '../../cluster/partitions/new-partition.js';
@@ -37,12 +37,14 @@ import type { S3Server, S3ServerOptions } from '../../frontend/s3/api/server.js'
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 import { createsBucket, type Target } from '../../frontend/s3/protocol/target.js';
-import type { Bucket } from '../../namespace/api/object-store.js';
+import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
 import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
 import { forwardForOperator, forwardForUser, OPERATOR_SERVICE } from './console-front.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 import type { SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../cluster/loans/loan-service.js';
+import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
+import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/range-service.js';
 
 export interface PartitionFrontOptions {
   readonly leadership: Leadership;
@@ -109,6 +111,7 @@ export class PartitionFront implements RestOfCluster {
   #stopPolling: Cancel | undefined;
   #stopFollowingUsage: Cancel | undefined;
   #calls: CallServer | undefined;
+  #ranges: RangeService | undefined;
   #loans: CallServer | undefined;
   #s3: S3Server | undefined;
   #files: FileServer | undefined;
@@ -133,6 +136,16 @@ export class PartitionFront implements RestOfCluster {
     return partitionsOf(this.#options.peers.view).filter((number) => number !== this.partition);
   }
 
+  /** Returns the store that requests must use, which has all keys of split buckets. It precedes `attach`. */
+  wholeStore(options: Pick<RangeServiceOptions, 'parts' | 'checkpoint' | 'stepFiles'>): ObjectStore {
+    this.#ranges = new RangeService({ ...this.#options, ...options, map: this.#map, clock: systemClock });
+    return this.ranges.store;
+  }
+
+  get ranges(): BucketRanges {
+    return must(this.#ranges, 'the pool is open').ranges;
+  }
+
   /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
   async attach(parts: Parts): Promise<void> {
     const { leadership, socketOf, log } = this.#options;
@@ -141,6 +154,7 @@ export class PartitionFront implements RestOfCluster {
     await introduceIfNew(leadership, (partition) => this.#caller.call(partition, 'partitions', undefined), copyTemplate);
     const claims = (store.buckets.names = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log }));
     await claims.reconcile();
+    await this.#ranges?.start();
     const notices = new AccountNotices(this.#options.kv, leadership.partition, systemClock);
     if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
     else {
@@ -180,7 +194,7 @@ export class PartitionFront implements RestOfCluster {
   /** Returns what an HTTP server needs to serve the routers. */
   serving(service: string, url: string): PartitionServing {
     const { socketOf, refusal } = this.#options;
-    return { socket: socketOf(service), url, refusal, prepare: (bucket) => this.#prepare(bucket), confirm: () => this.#confirm() };
+    return { socket: socketOf(service), url, refusal, prepare: (...target) => this.#prepare(...target), confirm: () => this.#confirm() };
   }
 
   /** Has another partition run a request for the operator's files. @throws OperatingError */
@@ -199,7 +213,7 @@ export class PartitionFront implements RestOfCluster {
     const { peers, leadership } = this.#options;
     const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
     const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;
-    const partition = (await this.#partitionElsewhere(target.bucket)) ?? (isNew ? await this.#emptiest() : leadership.partition);
+    const partition = (await this.ranges.elsewhere(target.bucket, target.key)) ?? (isNew ? await this.#emptiest() : leadership.partition);
     if (partition === leadership.partition) return undefined;
     await request.admit(keyId);
     const key = web === undefined ? accounts.accessKey(keyId) : { id: web.claims.keyId, secret: web.secret, sessionToken: web.text };
@@ -225,11 +239,13 @@ export class PartitionFront implements RestOfCluster {
 
   /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */
   async drain(): Promise<void> {
+    this.#ranges?.ranges.stop();
     await this.#s3?.close();
     await this.#files?.close();
     this.#stopPolling?.();
     this.#stopFollowingUsage?.();
     await this.#calls?.close();
+    await this.#ranges?.close();
     await this.#loans?.close();
     this.#caller.close();
     this.#connections.close();
@@ -263,29 +279,24 @@ export class PartitionFront implements RestOfCluster {
     return this.#confirmed(local());
   }
 
-  /** Returns the partition for a new bucket. Only partition 0 calls this. */
+  byLoad(): Promise<number[]> {
+    const { view } = this.#options.peers;
+    return this.#map.byLoad(partitionsOf(view).filter((each) => each === this.partition || view.leaderOf(each) !== undefined));
+  }
+
+  /** Returns the partition for a new bucket. */
   async #emptiest(): Promise<number> {
-    const { peers } = this.#options;
-    const taken = (await this.#map.readAll()).entries.map(partitionIn);
-    const candidates = [0, ...this.#others.filter((partition) => peers.view.leaderOf(partition) !== undefined)];
-    const counts = candidates.map((partition) => taken.filter((each) => each === partition).length);
-    return candidates[counts.indexOf(Math.min(...counts))] ?? 0;
+    return (await this.byLoad())[0] ?? this.partition;
   }
 
   async bucketsOf(user: string): Promise<string[]> {
     return (await this.#otherBuckets()).flatMap(({ name, owner }) => (owner === user ? [name] : []));
   }
 
-  async #prepare(bucket: string): Promise<void> {
-    const partition = await this.#partitionElsewhere(bucket);
+  async #prepare(bucket: string, key?: string): Promise<void> {
+    const partition = await this.ranges.elsewhere(bucket, key);
     if (partition !== undefined) throw new Misdirected(bucket, partition);
     await this.#copied?.refresh();
-  }
-
-  async #partitionElsewhere(bucket: string): Promise<number | undefined> {
-    if (must(this.#parts, 'the pool is open').store.buckets.get(bucket) !== undefined) return undefined;
-    const partition = await this.#map.lookUp(bucket);
-    return partition === this.#options.leadership.partition ? undefined : partition;
   }
 
   /** A commit is visible before it is in etcd, and another leader may have taken over. */
@@ -299,12 +310,14 @@ export class PartitionFront implements RestOfCluster {
   }
 
   async #otherBuckets(): Promise<BucketSummary[]> {
-    return (await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))).flat();
+    const all = (await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))).flat();
+    // Each partition of a split bucket has a copy of it.
+    return [...new Map(all.map((bucket) => [bucket.name, bucket])).values()].filter(({ name }) => !this.#parts?.store.buckets.get(name));
   }
 
   async #source(name: string): ReturnType<OtherPartitions['source']> {
     const caller = this.#caller;
-    const partition = await this.#partitionElsewhere(name);
+    const partition = await this.ranges.elsewhere(name);
     const bucket = partition === undefined ? undefined : await caller.call(partition, 'bucket', name);
     if (partition === undefined || bucket === undefined) return undefined;
     const source: SourceMethods = {
@@ -318,7 +331,7 @@ export class PartitionFront implements RestOfCluster {
   }
 
   #methods({ store, control, templates }: Parts): Methods {
-    const source = sourceMethods(store);
+    const source = sourceMethods(this.ranges.store);
     const summaries = (): BucketSummary[] =>
       store.buckets.all().map(({ name, owner, createdSeconds }) => ({ name, owner, createdSeconds }));
     return {

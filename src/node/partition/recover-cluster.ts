@@ -2,7 +2,6 @@
  * Restores a cluster whose etcd is lost or was rolled back, for `ostraka recover`. The configuration is removed first and written last, so
  * no node can start in between.
  */
-import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
@@ -16,6 +15,7 @@ import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { findHead, forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
 import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';
 import { BucketMap } from '../../cluster/partitions/bucket-map.js';
+import { rebuiltMap } from '../../cluster/partitions/rebuilt-map.js';
 import { createConfig } from '../../cluster/registry/changes.js';
 import { namedLogEtcd } from '../../cluster/registry/log-etcds.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
@@ -196,20 +196,17 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
   const map = new BucketMap({ kv, masterKey: keys?.exportMaster() });
   await write([{ delete: ROLLBACK_KEY }, { delete: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
   const partitions: RecoveredPartition[] = [];
-  const shadowed: { bucket: string; partition: number }[] = [];
   for (const [partition, { recovery, source }] of plans.entries()) {
     progress(`Restoring partition ${partition}…`);
     const { isEmpty, ...recovered } = await recoverPartition(recovery, source);
     partitions.push(recovered);
     // The index of an added partition may be from before it had copied the definitions of partition 0.
     if (partition >= found.place.partitions && isEmpty) await write([{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
-    for (const bucket of recovered.buckets) {
-      const key = map.keyOf(bucket);
-      if (key === undefined) continue;
-      // The indexes are of different times, so a bucket that was deleted and created again can be in two of them.
-      const { succeeded } = await write([{ put: key, value: Buffer.from(String(partition)) }], [{ key, createRevision: 0 }]);
-      if (!succeeded) shadowed.push({ bucket, partition });
-    }
+  }
+  const { layouts, shadowed } = rebuiltMap(partitions);
+  for (const layout of layouts) {
+    const key = map.keyOf(layout.name);
+    if (key !== undefined) await write([{ put: key, value: map.encode(layout) }]);
   }
   const wasUpgraded = found.superblocks.some(({ features }) => features?.includes('incremental-checkpoints'));
   const nodesLostSeconds = first.rolledBack || wasUpgraded ? undefined : systemClock.now().seconds;

@@ -9,6 +9,7 @@
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
 import { newestAuthentic } from '../../base/crypto/key-slots.js';
+import type { Layout } from '../../base/data/bucket-layout.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -36,6 +37,8 @@ import { withWitness } from './read-partition.js';
 
 export interface RecoveredPartition extends Omit<RecoveryReport, 'rows' | 'setAside'> {
   readonly buckets: readonly string[];
+  /** Those of the buckets that have ever moved. */
+  readonly layouts: readonly Layout[];
 }
 
 interface Outcome extends RecoveredPartition {
@@ -103,9 +106,10 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
   await finishRestore(index, log.epoch, await hasHadLoans(diskSet));
   await external.checkpoint();
   await diskSet.changeMembership({ ...diskSet.membership, epoch: log.epoch, recovering: undefined }, () => external.confirm());
-  const buckets = pool.namespace.objects.buckets.all().map(({ name }) => name);
+  const buckets = pool.namespace.objects.buckets.all();
+  const layouts = buckets.flatMap(({ directory }) => pool.namespace.metadataStore.splitBuckets.layoutOf(directory) ?? []);
   const isEmpty = buckets.length === 0 && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
-  return { ...located, lostFiles, buckets, isEmpty };
+  return { ...located, lostFiles, layouts, isEmpty, buckets: buckets.map(({ name }) => name) };
 }
 
 /** The cluster must have no configuration in etcd. */

@@ -47,7 +47,9 @@ export class Replicator implements Sender {
     for (const { bucket: name, directory, key, version } of events) {
       const bucket = this.#options.store.buckets.get(name);
       if (bucket?.directory === directory && bucket.versioning !== undefined)
-        await (version === undefined ? this.#copyKey(bucket, key) : this.#copy({ bucket, key, version }));
+        await this.#options.queues.whileOwned(bucket, key, () =>
+          version === undefined ? this.#copyKey(bucket, key) : this.#copy({ bucket, key, version }),
+        );
       this.#denied.delete(key);
     }
   }

@@ -21,7 +21,7 @@ export const md5 = (data: Uint8Array): string => createHash('md5').update(data).
 export const ageless = (object: object | undefined): object | undefined => object && { ...object, age: undefined };
 
 export class BucketRig {
-  private constructor(
+  constructor(
     readonly pool: Pool,
     readonly store: ObjectStore,
     readonly bucket: Bucket,

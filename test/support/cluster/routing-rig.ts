@@ -23,7 +23,8 @@ import { PartitionFront } from '../../../src/node/partition/front.js';
 import type { S3Server } from '../../../src/frontend/s3/api/server.js';
 import type { PoolObjects } from '../../../src/namespace/objects/pool-objects.js';
 import { KEY, USER } from '../../frontend/s3/server-rig.js';
-import { openPool, type Test } from '../../namespace/fixture.js';
+import { openPool, type Pool, type Test } from '../../namespace/fixture.js';
+import { connectLoans } from '../../namespace/loans/rig.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
 import { run } from '../run.js';
 import type { TestEtcd } from './etcd.js';
@@ -83,6 +84,7 @@ export interface RigNode extends NodeAddress {
 }
 
 export interface RigPartition {
+  readonly pool: Pool;
   readonly store: PoolObjects;
   front?: PartitionFront;
   server?: S3Server;
@@ -127,8 +129,9 @@ export class RoutingRig {
         { teardown: (close: () => unknown) => rig.#closing.push(close) },
         { storage: new MemoryStorage(1 << 20) },
       );
-      rig.partitions.push({ store: pool.namespace.objects, durable: Promise.resolve() });
+      rig.partitions.push({ pool, store: pool.namespace.objects, durable: Promise.resolve() });
     }
+    connectLoans(rig.partitions.map(({ pool }) => pool));
     await rig.partition(0).store.accounts.addKey(USER, KEY);
     for (const name of ['a', 'b']) await rig.addNode(name);
     for (const number of rig.partitions.keys()) await rig.lead(number, number % 2);
@@ -192,7 +195,7 @@ export class RoutingRig {
 
   async lead(number: number, nodeNumber: number): Promise<void> {
     const [{ kv }, partition, node] = [this, this.partition(number), this.node(nodeNumber)];
-    const { store } = partition;
+    const { pool } = partition;
     await this.depose(number);
     const { revision } = await kv.transact([], [{ put: leaderKey(number), value: Buffer.from(node.name) }]);
     const leadership = fencedLeadership({ kv, partition: number, revision, clock: systemClock });
@@ -207,7 +210,8 @@ export class RoutingRig {
       log,
     });
     this.#closing.push(() => front.drain().finally(() => leadership.close()));
-    await front.attach({ store, durable: () => partition.durable, control: () => Promise.resolve(null) });
+    const store = front.wholeStore({ parts: pool.namespace.rangeParts, checkpoint: () => pool.index.durable(), stepFiles: 4 });
+    await front.attach({ store: partition.store, durable: () => partition.durable, control: () => Promise.resolve(null) });
     const settings = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
     partition.server = await front.startS3(settings, (cluster) =>
       startS3Server({ ...settings, ...cluster, store, clock: systemClock, random: systemRandom, log }),

@@ -18,6 +18,7 @@ import { POOL, parseOwnerId, invalid, type Given } from '../../shared/parameters
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { uploadsText } from '../reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
+import { rangeCommands, rangeLines } from './bucket-ranges.js';
 import { readDocument } from './document.js';
 
 const EXPOSURES: Readonly<Record<BucketReport['public'], string>> = {
@@ -116,6 +117,7 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     const [versioning, lock] = versioningCells(found);
     const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
     output.fields({ bucket: name, directory: path ?? '?', owner: owner ?? '-', versioning, lock, uploads: uploadsText(found.uploads) });
+    for (const line of rangeLines({ ranges: found.ranges ?? [], move: found.move ?? null })) output.field('range', line);
     output.field('public', `${found.public}. ${EXPOSURES[found.public]}`);
     output.field('blocks', formatNames(found.public_access_blocks));
     output.field('ownership', ownership ?? '-');
@@ -131,6 +133,7 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       output.list(await read((client) => allPages(client, 'bucket-list')), noneYet('buckets', 'bucket'), head, rowOf);
     },
   ),
+  ...rangeCommands,
   remoteCommand('delete', 'remove a bucket; no file is deleted', {
     takes: { ...BUCKET, '--keep-files': 'keep the directory and everything in it' },
     help: `

@@ -3,7 +3,7 @@ import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/
 import type { Bucket, Versions } from '../../../namespace/api/object-store.js';
 import type { ServedStore } from './store.js';
 
-/** The bucket belongs to another partition. Nothing was changed. */
+/** The bucket or the key belongs to another partition. Nothing was changed. */
 export class Misdirected extends OperatingError {
   constructor(
     bucket: string,
@@ -52,7 +52,7 @@ export interface PartitionServing {
   /** The URL that the server reports as its own. */
   readonly url: string;
   /** Precedes the authentication of a request, and brings the accounts up to date. @throws Misdirected */
-  prepare(bucket: string): Promise<void>;
+  prepare(bucket: string, key?: string): Promise<void>;
   /** Precedes every response. It resolves once all that is visible now is durable, and this process is known to be the leader. */
   confirm(): Promise<void>;
   /** Returns why the partition was opened read-only, if it was. */

@@ -121,7 +121,7 @@ export class Dispatcher {
       const target = this.#targetOf(method, url, headers.get('host') ?? '', envelope);
       path = target.path;
       record.target = target;
-      if (partition !== undefined) await partition.prepare(target.bucket);
+      if (partition !== undefined) await partition.prepare(target.bucket, target.key);
       const refreshed = this.options.store.refresh?.();
       if (refreshed !== undefined) await refreshed;
       const bucket = this.options.store.buckets.get(target.bucket);
@@ -137,7 +137,7 @@ export class Dispatcher {
       if (partition !== undefined) await confirm();
       await outgoing.send(answer);
     } catch (thrown) {
-      const error = outgoing.started ? asS3Error(thrown) : await this.#refuse(thrown, ticket, outgoing);
+      const error = outgoing.started ? asS3Error(thrown) : await this.#refuse(thrown, ticket, outgoing, record.target);
       record.error = error.s3Code;
       resent = HOP_HEADERS.resend in error.headers;
       if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, resource: path });
@@ -164,10 +164,13 @@ export class Dispatcher {
   }
 
   /** Returns the error to answer with, once it may be sent. */
-  async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing): Promise<S3Error> {
+  async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing, target: Target | undefined): Promise<S3Error> {
     const { partition } = this.options;
     if (partition === undefined) return ticket.refuse(asS3Error(thrown));
     const error = asClusterError((isErrno(thrown, 'EROFS') ? partition.refusal?.() : undefined) ?? thrown);
+    // The bucket may have left this partition during the request.
+    const moved = error.s3Code === 'NoSuchBucket' && target && (await partition.prepare(target.bucket, target.key).catch(asClusterError));
+    if (moved instanceof S3Error) return moved;
     // A 503 says nothing about the state of the partition. A read-only log usually lacks etcd, which the failed confirmation then names.
     if (error.status === 503 && error.s3Code !== 'SlowDown' && !isErrno(error.cause, 'EROFS')) return error;
     // The router delays the answer, because it holds the client's connection.

@@ -146,6 +146,8 @@ const BY_REASON: Readonly<Record<ObjectError['reason'], S3ErrorCode>> = {
   NoObjectLock: 'InvalidRequest',
   MountedExclusively: 'ServiceUnavailable',
   ReplicaChanging: 'ServiceUnavailable',
+  KeyMoved: 'ServiceUnavailable',
+  KeyMoving: 'ServiceUnavailable',
   // Clients retry after a 503, and the next attempt opens the new content.
   ObjectChanged: 'ServiceUnavailable',
 };

@@ -7,7 +7,7 @@ import { ReplicaError } from '../../../namespace/api/replica-error.js';
 import { ClusterError, Misdirected, summaryOf } from '../api/partition.js';
 import { S3Error } from '../protocol/errors.js';
 
-/** An error gets the first of these to which it belongs. */
+/** An error gets the first of these to which it belongs. Their positions also pass between nodes, so they must stay. */
 const CLASSES = [S3Error, ObjectError, LockError, QuotaError, ReplicaError, Misdirected, ClusterError, OperatingError] as const;
 
 export interface Failure {

@@ -50,7 +50,7 @@ export interface DaemonCalls {
   log: Log;
   providerKeys: SharedServing['providerKeys'];
   /** See `PartitionServing`. */
-  prepare: (bucket: string) => Promise<void>;
+  prepare: (bucket: string, key?: string) => Promise<void>;
   confirm: () => Promise<void>;
 }
 

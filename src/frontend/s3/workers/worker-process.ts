@@ -169,7 +169,7 @@ export class WorkerProcess {
       },
       log,
       providerKeys: (name, refetch) => this.#providerKeys(name, refetch),
-      prepare: async (bucket) => partition?.prepare(bucket),
+      prepare: async (bucket, key) => partition?.prepare(bucket, key),
       confirm: async () => partition?.confirm(),
     };
   }

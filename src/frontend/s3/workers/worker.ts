@@ -85,7 +85,7 @@ export class S3Worker {
       websites: websites && { domain: websites.domain, reserved: () => this.#reserved },
       partition: partition && {
         ...partition,
-        prepare: (bucket) => channel.call('prepare', bucket),
+        prepare: (bucket, key) => channel.call('prepare', bucket, key),
         confirm: () => channel.call('confirm'),
       },
       others: partition?.hasOthers === true ? store.others : undefined,

@@ -1,0 +1,89 @@
+/** The operations that move and split the buckets of a cluster. A move continues in the background. */
+import * as v from 'valibot';
+import { KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
+import { about, count, integer, text, type Infer } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import { toText } from '../../namespace/objects/keys.js';
+import type { Host, RestOfCluster } from '../api/host.js';
+import { operation } from '../api/operation.js';
+import { nameOf } from '../api/page.js';
+
+const spanFields = {
+  start: about('The first key.', text),
+  end: about('The first key after the range, or null for none.', v.nullable(text)),
+};
+
+export const rangesReportSchema = v.object({
+  bucket: text,
+  ranges: v.array(v.object({ ...spanFields, partition: count })),
+  move: about(
+    'Null unless a move is unfinished.',
+    v.nullable(
+      v.object({
+        ...spanFields,
+        to: count,
+        files: about('The objects, older versions and parts that have moved.', count),
+        error: about('Why the last step has failed. It is tried again.', v.nullable(v.object({ code: text, message: text }))),
+      }),
+    ),
+  ),
+});
+export type RangesReport = Infer<typeof rangesReportSchema>;
+
+const clusterOf = ({ cluster }: Host): RestOfCluster => cluster ?? refuse('EINVAL', 'the pool is not a cluster, so it has no partitions');
+const shown = ({ start, end }: KeySpan): { start: string; end: string | null } => ({
+  start: toText(start),
+  end: end === KEYS_END ? null : toText(end),
+});
+
+export async function rangesReport(host: Host, name: string): Promise<RangesReport> {
+  const { layout, failure } = await clusterOf(host).ranges.status(name);
+  const [{ ranges, move }, error] = [layout, failure === undefined ? null : { code: failure.code, message: failure.message }];
+  return {
+    bucket: name,
+    ranges: ranges.map((range) => ({ ...shown(range), partition: range.partition })),
+    move: move === undefined ? null : { ...shown(move), to: move.to, files: move.files, error },
+  };
+}
+
+const common = { access: 'console', answer: rangesReportSchema, route: { bucket: nameOf } } as const;
+
+export const rangeOperations = [
+  operation({
+    ...common,
+    name: 'bucket-ranges',
+    summary: "Show the partitions of a bucket's keys, and the progress of its move",
+    changes: false,
+    request: { name: text },
+    run: (host, { name }) => rangesReport(host, name),
+  }),
+  operation({
+    ...common,
+    name: 'bucket-move',
+    summary: 'Start to move a bucket to another partition',
+    changes: true,
+    request: { name: text, to: integer(0), at: about('Moves only the range that holds this key.', v.optional(text)) },
+    audit: { fields: ['name', 'to', 'at'] },
+    async run(host, { name, to, at }) {
+      await clusterOf(host).ranges.move(name, clusterOf(host).existing(to), at);
+      return rangesReport(host, name);
+    },
+  }),
+  operation({
+    ...common,
+    name: 'bucket-split',
+    summary: "Start to move the later keys of a bucket's range to another partition",
+    changes: true,
+    request: {
+      name: text,
+      to: v.optional(integer(0)),
+      at: about('The first key to move. The default halves the largest range.', v.optional(text)),
+    },
+    audit: { fields: ['name', 'to', 'at'] },
+    async run(host, { name, to, at }) {
+      const cluster = clusterOf(host);
+      await cluster.ranges.split(name, at, to === undefined ? await cluster.byLoad() : [cluster.existing(to)]);
+      return rangesReport(host, name);
+    },
+  }),
+];

@@ -1,0 +1,78 @@
+/** Says which partition of a cluster has which keys of a bucket. A key has one character for each byte here. */
+import * as v from 'valibot';
+import { count, text, type Infer } from './schemas.js';
+
+/** It is greater than every key. */
+export const KEYS_END = '\u0100';
+
+/** The keys from `start` up to, but without, `end`. */
+export interface KeySpan {
+  readonly start: string;
+  readonly end: string;
+}
+
+export const ALL_KEYS: KeySpan = { start: '', end: KEYS_END };
+
+export const layoutSchema = v.object({
+  name: text,
+  /** It increases with each change, so a recovery can choose among the copies. */
+  generation: count,
+  /** The partition that changes the bucket's settings, and runs its moves. */
+  primary: count,
+  /** They are in order and cover all keys. Neighbours have different partitions. */
+  ranges: v.pipe(v.array(v.object({ start: text, end: text, partition: count })), v.minLength(1)),
+  /** An unfinished move. The partitions in `from` may still have rows that they must delete. */
+  move: v.optional(v.object({ start: text, end: text, to: count, from: v.array(count), files: count })),
+});
+export type Layout = Infer<typeof layoutSchema>;
+export type OwnedSpan = Layout['ranges'][number];
+
+export const holds = ({ start, end }: KeySpan, key: string): boolean => start <= key && key < end;
+export const overlaps = (a: KeySpan, b: KeySpan): boolean => a.start < b.end && b.start < a.end;
+export const covers = (outer: KeySpan, inner: KeySpan): boolean => outer.start <= inner.start && inner.end <= outer.end;
+export const spanOfKey = (key: string): KeySpan => ({ start: key, end: `${key}\0` });
+
+export function intersection(a: KeySpan, b: KeySpan): KeySpan {
+  return { start: a.start > b.start ? a.start : b.start, end: a.end < b.end ? a.end : b.end };
+}
+
+export function wholeLayout(name: string, partition: number, generation = 0): Layout {
+  return { name, generation, primary: partition, ranges: [{ ...ALL_KEYS, partition }] };
+}
+
+/** A bucket also counts as split while it moves. */
+export const isSplit = ({ ranges, move }: Layout): boolean => ranges.length > 1 || move !== undefined;
+
+export function rangeOf({ ranges, primary }: Layout, key: string): OwnedSpan {
+  return ranges.find(({ end }) => key < end) ?? { ...ALL_KEYS, partition: primary };
+}
+
+/** Returns the partition that serves a request. The empty key stands for the bucket. */
+export const ownerOf = (layout: Layout, key: string): number => (key === '' ? layout.primary : rangeOf(layout, key).partition);
+
+export const rangesOf = ({ ranges }: Layout, partition: number): OwnedSpan[] => ranges.filter((range) => range.partition === partition);
+
+/** Returns the spans between the ranges of a partition. */
+export function gapsOf(layout: Layout, partition: number): KeySpan[] {
+  const own = rangesOf(layout, partition);
+  const gaps = [...own, { start: KEYS_END }].map(({ start }, at) => ({ start: own[at - 1]?.end ?? '', end: start }));
+  return gaps.filter(({ start, end }) => start < end);
+}
+
+/** Returns the partitions that need the bucket, the primary first. */
+export function membersOf({ primary, ranges, move }: Layout): number[] {
+  return [...new Set([primary, ...ranges.map(({ partition }) => partition), move?.to ?? primary])];
+}
+
+/** Returns the partitions that may have a copy of the bucket. */
+export const holdersOf = (layout: Layout): number[] => [...new Set([...membersOf(layout), ...(layout.move?.from ?? [])])];
+
+/** Returns the ranges after a span was given to a partition. */
+export function reassigned({ ranges }: Layout, { start, end }: KeySpan, partition: number): OwnedSpan[] {
+  const within = (span: KeySpan): OwnedSpan[] => ranges.map((range) => ({ ...range, ...intersection(range, span) }));
+  const joined: OwnedSpan[] = [];
+  for (const range of [...within({ start: '', end: start }), { start, end, partition }, ...within({ start: end, end: KEYS_END })])
+    if (range.start < range.end)
+      joined.push(joined.at(-1)?.partition === range.partition ? { ...range, ...joined.pop(), end: range.end } : range);
+  return joined;
+}

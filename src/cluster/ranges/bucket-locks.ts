@@ -1,0 +1,18 @@
+/** One lock for each bucket, which exists only while it is in use. */
+import { Mutex } from '../../base/async/mutex.js';
+import { LOCK_WAITERS_MAX } from './limits.js';
+
+export class BucketLocks {
+  readonly #locks = new Map<string, { readonly mutex: Mutex; users: number }>();
+
+  async run<T>(name: string, action: () => Promise<T>): Promise<T> {
+    const lock = this.#locks.get(name) ?? { mutex: new Mutex(LOCK_WAITERS_MAX), users: 0 };
+    this.#locks.set(name, lock);
+    lock.users++;
+    try {
+      return await lock.mutex.enqueue(action);
+    } finally {
+      if (--lock.users === 0) this.#locks.delete(name);
+    }
+  }
+}

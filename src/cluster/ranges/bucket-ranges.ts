@@ -1,0 +1,135 @@
+/** Connects the parts of this folder for the leader of one partition. It knows no sockets, so the simulation runs it too. */
+import { Background } from '../../base/async/background.js';
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { ownerOf, type Layout } from '../../base/data/bucket-layout.js';
+import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { ObjectStore } from '../../namespace/api/object-store.js';
+import { keyBytes, toBytes } from '../../namespace/objects/keys.js';
+import { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
+import type { RangeParts } from '../../namespace/ranges/parts.js';
+import type { Leadership } from '../api/leadership.js';
+import type { BucketMap } from '../partitions/bucket-map.js';
+import { keyCalls } from './key-server.js';
+import { Layouts } from './layouts.js';
+import { FOLLOW_MS, STEP_FILES } from './limits.js';
+import { Member } from './member.js';
+import { Primary } from './primary.js';
+import type { RangeCall, RangeCalls, RangeContext } from './protocol.js';
+import { wholeStore } from './whole-store.js';
+import { answerOf, resultOf, type Answer, type Question } from './wire.js';
+
+export interface BucketRangesOptions {
+  readonly parts: RangeParts;
+  readonly map: BucketMap;
+  readonly leadership: Leadership;
+  /** Has the leader of another partition run `answer`. */
+  readonly ask: (partition: number, question: Question) => Promise<Answer>;
+  /** Resolves once a checkpoint has all that is committed. */
+  readonly checkpoint: () => Promise<void>;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly stepFiles?: number | undefined;
+}
+
+export class BucketRanges {
+  readonly store: ObjectStore;
+  readonly #context: RangeContext;
+  readonly #member: Member;
+  readonly #primary: Primary;
+  readonly #calls: RangeCalls;
+  readonly #background: Background;
+  /** The buckets whose settings are being copied, or whose move is running. */
+  readonly #busy = new Set<string>();
+  #stopFollowing: Cancel | undefined;
+  #isStopping = false;
+
+  constructor(private readonly options: BucketRangesOptions) {
+    const { parts, leadership, ask, clock, log, stepFiles = STEP_FILES } = options;
+    const { partition } = leadership;
+    const checkRunning = (): void =>
+      this.#isStopping ? refuse('ECONNRESET', `the leader of partition ${partition} is stopping`) : undefined;
+    const call = (async (to, name, argument) =>
+      to === partition
+        ? this.#run({ name, argument })
+        : resultOf(await ask(to, { name, argument }), parts.metadataStore.classes)) as RangeCall;
+    const copies = new BucketCopies(parts, partition);
+    const layouts = new Layouts({ ...options, copies, checkRunning });
+    this.#context = { partition, parts, copies, layouts, call, clock, log, drafts: new Map(), stepFiles, checkRunning };
+    this.#member = new Member(this.#context, options.checkpoint);
+    this.#primary = new Primary(this.#context);
+    this.#calls = { ...this.#member.calls(), ...keyCalls(this.#context) };
+    this.#background = new Background(log);
+    this.store = wholeStore(this.#context);
+  }
+
+  /** It precedes all other calls. */
+  async start(): Promise<void> {
+    const { parts, layouts, clock } = this.#context;
+    await layouts.load();
+    parts.objects.buckets.sharing = this.#primary;
+    this.#stopFollowing = repeatEvery(clock, FOLLOW_MS, () => layouts.shared.forEach((name) => this.#attend(name)));
+  }
+
+  /** Ends the moves at their next step. Requests are still served. */
+  stop(): void {
+    this.#isStopping = true;
+    this.#stopFollowing?.();
+  }
+
+  idle(): Promise<void> {
+    return this.#background.idle();
+  }
+
+  #attend(name: string): void {
+    const { layouts, partition } = this.#context;
+    if (this.#busy.has(name) || this.#isStopping) return;
+    const layout = layouts.known(name);
+    const work = layout?.primary === partition && layout.move !== undefined ? this.#primary.run(name) : this.#member.follow(name);
+    this.#busy.add(name);
+    this.#background.track(work.catch(ignoreFailure).finally(() => this.#busy.delete(name)));
+  }
+
+  async #run({ name, argument }: Question): Promise<unknown> {
+    if (!Object.hasOwn(this.#calls, name)) refuse('EPROTO', 'the nodes of the cluster run different versions');
+    return this.#calls[name](argument as never);
+  }
+
+  /** Like the answer to a client, it waits until what it shows is durable, and this process is known to be the leader. */
+  answer(question: Question): Promise<Answer> {
+    const [{ index, classes }, { leadership }] = [this.options.parts.metadataStore, this.options];
+    return answerOf(
+      this.#run(question).finally(() => Promise.all([index.durable(), leadership.confirm()])),
+      classes,
+    );
+  }
+
+  /** Returns the partition that serves a key, or with an empty one the bucket. The result is undefined if it is this one, or none. */
+  async elsewhere(name: string, key = ''): Promise<number | undefined> {
+    const { layouts, partition } = this.#context;
+    const other = (layout: Layout | undefined): number | undefined => {
+      const owner = layout && ownerOf(layout, toBytes(key));
+      return owner === partition ? undefined : owner;
+    };
+    const known = layouts.known(name);
+    return known !== undefined && other(known) === undefined ? undefined : other((await layouts.find(name))?.layout);
+  }
+
+  /** Only the primary knows why a move is held up. @throws ObjectError NoSuchBucket */
+  async status(name: string): Promise<{ layout: Layout; failure: OperatingError | undefined }> {
+    return { layout: (await this.#context.layouts.read(name)).layout, failure: this.#primary.failures.get(name) };
+  }
+
+  /** See `Primary.move`. The move continues in the background. */
+  async move(name: string, to: number, key?: string): Promise<void> {
+    await this.#primary.move(name, to, key === undefined ? undefined : keyBytes(key));
+    this.#attend(name);
+  }
+
+  /** See `Primary.split`. */
+  async split(name: string, key: string | undefined, candidates: readonly number[]): Promise<void> {
+    await this.#primary.split(name, key === undefined ? undefined : keyBytes(key), candidates);
+    this.#attend(name);
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * One step of a move, as the owner of the keys runs it.
+ *
+ *   begin ─▶ freeze changes ─▶ add … ─▶ finish ─▶ freeze reads ─▶ change the map ─▶ thaw
+ *
+ * The change of the map requires the revision that the receiver wrote in `begin`. The receiver writes the entry again before it deletes any
+ * row, so the change succeeds only if it still has all that was sent.
+ */
+import { holds, intersection, overlaps, reassigned, type KeySpan, type Layout, type OwnedSpan } from '../../base/data/bucket-layout.js';
+import { isErrno, refuse } from '../../base/errors.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
+import { extentsIn } from '../../namespace/ranges/records.js';
+import { SpanReader } from '../../namespace/ranges/span-reader.js';
+import { SpanRows } from '../../namespace/ranges/span-rows.js';
+import { OUTBOX_WAIT_MS } from './limits.js';
+import { localBucket, waitFor, type RangeContext, type Transfer } from './protocol.js';
+
+/** The features that the rows of a key can need, apart from those of its bucket and its class. */
+const ROW_FEATURES: readonly OptionalFeature[] = ['locks', 'lost-data', 'outbox'];
+
+/** Returns the first keys of a move that its target lacks, with their owner. */
+export function nextToMove({ ranges, move }: Layout): OwnedSpan | undefined {
+  const range = move && ranges.find((each) => each.partition !== move.to && overlaps(each, move));
+  return range && { ...range, ...intersection(range, move) };
+}
+
+async function freeze(context: RangeContext, directory: number, span: KeySpan): Promise<void> {
+  const { metadataStore } = context.parts;
+  const { splitBuckets } = metadataStore;
+  splitBuckets.freeze(directory, span, 'copy');
+  const isIdle = (): boolean => ![...splitBuckets.copying].some((use) => use.directory === directory && holds(span, use.key));
+  if (!(await waitFor(context, OUTBOX_WAIT_MS, isIdle))) refuse('EAGAIN', 'a key is being copied to a replication target');
+  // The lock lets a transaction that has passed its check commit first.
+  await metadataStore.exclusively(() => splitBuckets.freeze(directory, span, 'change'));
+}
+
+async function send({ parts, call, checkRunning }: RangeContext, reader: SpanReader, to: number, transfer: Transfer): Promise<void> {
+  for await (const records of reader.batches()) {
+    checkRunning();
+    const held = await reader.extents.hold(extentsIn(records));
+    await call(to, 'add', { ...transfer, records, nextId: parts.metadataStore.counters.nextIno }).finally(() => held.close());
+  }
+  await Promise.all([call(to, 'finish', transfer), parts.objects.settled()]);
+}
+
+/** Calls for one bucket must not overlap. */
+export async function handOver(context: RangeContext, name: string): Promise<void> {
+  const { parts, layouts, call, partition, stepFiles } = context;
+  const { splitBuckets, features } = parts.metadataStore;
+  context.checkRunning();
+  const { layout } = await layouts.read(name);
+  const [{ move, generation }, next] = [layout, nextToMove(layout)];
+  if (move === undefined || next?.partition !== partition) return;
+  const { directory } = localBucket(context, name);
+  if (layout.ranges.length === 1) await waitFor(context, OUTBOX_WAIT_MS, () => parts.outbox.delayed === 0);
+  const span = await new SpanRows(parts, directory, next).head(stepFiles);
+  const transfer = await call(move.to, 'begin', {
+    name,
+    from: partition,
+    generation,
+    features: ROW_FEATURES.filter((each) => features.has(each)),
+  });
+  let isInDoubt = false;
+  try {
+    await freeze(context, directory, span);
+    const reader = new SpanReader(parts, directory, span);
+    await send(context, reader, move.to, transfer);
+    splitBuckets.freeze(directory, span, 'read');
+    const changes = { ranges: reassigned(layout, span, move.to), move: { ...move, files: move.files + reader.files } };
+    await layouts.change({ layout, revision: transfer.revision }, changes).catch((thrown: unknown) => {
+      isInDoubt = !isErrno(thrown, 'EAGAIN');
+      throw thrown;
+    });
+  } finally {
+    // Only the next leader can tell who owns the keys.
+    if (!isInDoubt) splitBuckets.thaw(directory);
+  }
+}

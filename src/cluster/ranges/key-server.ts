@@ -1,0 +1,59 @@
+/** Answers the calls of other partitions for this one's keys. */
+import { refuse } from '../../base/errors.js';
+import { conditionOf } from '../../frontend/s3/calls/condition.js';
+import { ObjectError, type Bucket, type Draft, type Precondition } from '../../namespace/api/object-store.js';
+import { receiveDraft } from '../../namespace/ranges/moved-drafts.js';
+import { sourceMethods } from '../partitions/remote-source.js';
+import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft, type WithTerms } from './protocol.js';
+
+function withCondition<T extends WithTerms<object>>(options: T): Omit<T, 'precondition'> & { precondition: Precondition | undefined } {
+  return { ...options, precondition: options.precondition && conditionOf(options.precondition) };
+}
+
+function withDraft<T>({ parts, call }: RangeContext, sent: SentDraft, publish: (draft: Draft) => Promise<T>): Promise<T> {
+  return receiveDraft(parts, sent.from, sent, async (draft, lenders) => {
+    const involved = sent.extents.some(({ kind }) => kind === 'blob') ? [...new Set([sent.from, ...lenders])] : [];
+    const [epoch = sent.epoch] = await Promise.all(involved.map((each) => call(each, 'checkpoint', undefined)));
+    // A later leader may have freed the blobs before they were borrowed.
+    return epoch === sent.epoch ? publish(draft) : refuse('EAGAIN', 'the leader that has received the upload was replaced');
+  });
+}
+
+export function keyCalls(context: RangeContext): KeyCalls {
+  const { objects } = context.parts;
+  const { versions, uploads, buckets } = objects;
+  const source = sourceMethods(objects);
+  /** Replaces the caller's copy of the bucket by this partition's. The caller may know of keys that this one has gained. */
+  const own =
+    <Wanted extends OnBucket, T>(run: (bucket: Bucket, wanted: Wanted) => Promise<T>) =>
+    async (wanted: Wanted): Promise<T> => {
+      const { name, owner } = wanted.bucket;
+      const attempt = async (): Promise<T> => run({ ...localBucket(context, name), owner }, wanted);
+      return attempt().catch(async (thrown: unknown) => {
+        if (!(thrown instanceof ObjectError) || !['KeyMoved', 'NoSuchBucket'].includes(thrown.reason)) throw thrown;
+        await context.layouts.read(name);
+        return attempt();
+      });
+    };
+  return {
+    head: own((bucket, name) => source.head({ ...name, bucket })),
+    marker: own((bucket, name) => source.marker({ ...name, bucket })),
+    open: own((bucket, name) => source.open({ ...name, bucket })),
+    parts: own((bucket, name) => source.parts({ ...name, bucket })),
+    read: own((bucket, range) => source.read({ ...range, bucket })),
+    list: own((bucket, options) => objects.list(bucket, options)),
+    listVersions: own((bucket, options) => versions.list(bucket, options)),
+    listUploads: own((bucket, options) => uploads.list(bucket, options)),
+    versionsOf: own((bucket, { key, limit, after }) => versions.of(bucket, key, limit, after)),
+    restore: own((bucket, { key, version }) => versions.restore(bucket, key, version)),
+    delete: own((bucket, { key, options }) => objects.delete(bucket, key, withCondition(options))),
+    put: own((bucket, { key, draft, options }) =>
+      withDraft(context, draft, (made) => objects.put(bucket, key, made, withCondition(options))),
+    ),
+    upload: own((bucket, name) => uploads.get(bucket, name)),
+    usage: own(async (bucket, name) => uploads.usage(await uploads.get(bucket, name))),
+    abort: own((bucket, name) => uploads.abort(bucket, name)),
+    putPart: own((bucket, { draft, part, ...name }) => withDraft(context, draft, (made) => uploads.putPart(bucket, name, made, part))),
+    configure: own((bucket, { setting, value }) => buckets.configure(bucket, setting, value)),
+  };
+}

@@ -1,0 +1,60 @@
+/** Builds one page of a listing from the ranges of a bucket. Each key is asked of its owner once, so none appears twice or is skipped. */
+import type { KeySpan } from '../../base/data/bucket-layout.js';
+import type * as api from '../../namespace/api/object-store.js';
+import { pastPrefix, toBytes } from '../../namespace/objects/keys.js';
+import { inBytes } from '../../namespace/objects/listing.js';
+
+/** Lists the keys of `span` up to the end of the range in which it begins, and returns that end. */
+export type ListRange<Options, Page> = (options: Options, span: KeySpan) => Promise<{ readonly page: Page; readonly end: string }>;
+
+interface Joined<Item> {
+  readonly items: Item[];
+  readonly prefixes: string[];
+  /** The last item or common prefix, if more follow. */
+  readonly last: { readonly key: string; readonly item?: Item } | undefined;
+}
+
+async function join<
+  Options extends api.ListOptions,
+  Page extends { prefixes: readonly string[]; next: unknown },
+  Item extends { key: string },
+>(given: Options, list: ListRange<Options, Page>, itemsOf: (page: Page) => readonly Item[]): Promise<Joined<Item>> {
+  const { prefix, after, limit } = inBytes(given);
+  const [items, prefixes] = [[] as Item[], [] as string[]];
+  let last: Joined<Item>['last'];
+  for (let [start, end] = [after > prefix ? after : prefix, pastPrefix(prefix)]; start < end && limit > 0;) {
+    const room = limit - items.length - prefixes.length;
+    // A common prefix can span ranges, and is skipped in the later ones. A full page only asks whether anything follows.
+    const { page, end: reached } = await list({ ...given, after: last?.key ?? given.after, limit: Math.max(1, room) }, { start, end });
+    const [item, common] = [itemsOf(page).at(-1), page.prefixes.at(-1)];
+    if (room === 0 && (item ?? common) !== undefined) return { items, prefixes, last };
+    items.push(...itemsOf(page));
+    prefixes.push(...page.prefixes);
+    if (item !== undefined) last = { key: item.key, item };
+    if (common !== undefined && toBytes(common) > toBytes(last?.key ?? '')) last = { key: common };
+    if (page.next !== undefined) return { items, prefixes, last };
+    start = reached;
+  }
+  return { items, prefixes, last: undefined };
+}
+
+export async function joinObjects(options: api.ListOptions, list: ListRange<api.ListOptions, api.Listing>): Promise<api.Listing> {
+  const { items, prefixes, last } = await join(options, list, (page) => page.objects);
+  return { objects: items, prefixes, next: last?.key };
+}
+
+export async function joinVersions<T extends api.ListOptions>(
+  options: T,
+  list: ListRange<T, api.VersionListing>,
+): Promise<api.VersionListing> {
+  const { items, prefixes, last } = await join(options, list, (page) => page.versions);
+  return { versions: items, prefixes, next: last && { key: last.key, version: last.item?.version } };
+}
+
+export async function joinUploads<T extends api.ListOptions>(
+  options: T,
+  list: ListRange<T, api.UploadListing>,
+): Promise<api.UploadListing> {
+  const { items, prefixes, last } = await join(options, list, (page) => page.uploads);
+  return { uploads: items, prefixes, next: last && { key: last.key, id: last.item?.id } };
+}

@@ -1,0 +1,170 @@
+/** What any partition does for a split bucket: it follows the primary's settings, receives keys, and deletes those that it does not own. */
+import { gapsOf, isSplit, membersOf, wholeLayout } from '../../base/data/bucket-layout.js';
+import { refuse } from '../../base/errors.js';
+import { undecidedEpoch } from '../../durability/space/older-index.js';
+import { toMs } from '../../namespace/api/locks.js';
+import { removeSpan } from '../../namespace/ranges/span-removal.js';
+import { SpanRows } from '../../namespace/ranges/span-rows.js';
+import { SpanWriter } from '../../namespace/ranges/span-writer.js';
+import { NOTHING, usageOf, type Usage } from '../../namespace/transactions/quotas.js';
+import { BucketLocks } from './bucket-locks.js';
+import { handOver } from './handover.js';
+import type { Entry } from './layouts.js';
+import { UPLOADS_WAIT_MS } from './limits.js';
+import { localBucket, waitFor, type MoveCalls, type RangeContext, type Transfer } from './protocol.js';
+
+type Argument<Name extends keyof MoveCalls> = Parameters<MoveCalls[Name]>[0];
+
+const sum = (all: readonly Usage[]): Usage => all.reduce((a, b) => ({ bytes: a.bytes + b.bytes, inodes: a.inodes + b.inodes }), NOTHING);
+
+/** An index that may be older than the data neither gives keys away nor deletes any (I14). */
+export async function checkDecided({ parts, partition }: RangeContext): Promise<void> {
+  if ((await undecidedEpoch(parts.metadataStore.index)) === 0) return;
+  refuse('EBUSY', `partition ${partition} was recovered, and is still undecided`, 'End that with "ostraka recover --discard-unknown".');
+}
+
+export class Member {
+  readonly #receiving = new BucketLocks();
+  readonly #sending = new BucketLocks();
+  readonly #transfers = new Map<string, { readonly revision: number; readonly writer: SpanWriter }>();
+  /** For the buckets whose primary this is, what the other partitions have reported. */
+  readonly #usages = new Map<string, Map<number, Usage>>();
+
+  /** @param checkpoint resolves once a checkpoint has all that is committed */
+  constructor(
+    private readonly context: RangeContext,
+    private readonly checkpoint: () => Promise<void>,
+  ) {}
+
+  calls(): MoveCalls {
+    const { context } = this;
+    const { parts, copies, layouts, clock } = context;
+    return {
+      admit: ({ name, classes, isNew }) => checkDecided(context).then(() => copies.admit(name, classes, isNew)),
+      describe: (caller) => this.#describe(caller),
+      follow: (name) => layouts.read(name).then(() => this.follow(name)),
+      checkVersioning: async (name) => {
+        const bucket = parts.objects.buckets.get(name);
+        if (bucket !== undefined) await parts.objects.buckets.prepared(bucket, { ...bucket, versioning: 'enabled' }, async () => undefined);
+      },
+      middle: async ({ name, span }) => new SpanRows(parts, localBucket(context, name).directory, span).middle(),
+      handOver: (name) => this.#sending.run(name, () => checkDecided(context).then(() => handOver(context, name))),
+      begin: (sender) => this.#receiving.run(sender.name, () => this.#begin(sender)),
+      add: (batch) => this.#receiving.run(batch.name, async () => this.#writerOf(batch).add(batch.records, batch.nextId)),
+      finish: (transfer) => this.#receiving.run(transfer.name, () => this.#finish(transfer)),
+      tidy: (wanted) => this.#tidy(wanted),
+      checkpoint: () => this.checkpoint().then(() => parts.epoch),
+      newestSnapshot: async () => {
+        const newest = parts.metadataStore.snapshots.live.at(-1);
+        return newest && { name: newest.name, ageMs: toMs(clock.now()) - toMs(newest.created) };
+      },
+    };
+  }
+
+  #usage(name: string): Usage {
+    const { objects, metadataStore } = this.context.parts;
+    const quota = metadataStore.quotas.get(objects.buckets.get(name)?.directory ?? 0);
+    return quota === undefined ? NOTHING : usageOf(quota);
+  }
+
+  async #describe({ name, partition: caller, usage }: Argument<'describe'>): ReturnType<MoveCalls['describe']> {
+    const { parts, layouts, copies, partition } = this.context;
+    const [bucket, layout] = [parts.objects.buckets.get(name), layouts.known(name)];
+    if (bucket === undefined || layout === undefined) return undefined;
+    const usages = new Map(
+      [...(this.#usages.get(name) ?? []), [caller, usage] as const].filter(([each]) => membersOf(layout).includes(each)),
+    );
+    if (layout.primary === partition && isSplit(layout)) {
+      this.#usages.set(name, usages);
+      parts.metadataStore.quotas.elsewhere.set(bucket.directory, sum([...usages.values()]));
+    }
+    const elsewhere = sum([this.#usage(name), ...[...usages].flatMap(([each, used]) => (each === caller ? [] : used))]);
+    return { ...copies.describe(bucket), elsewhere, generation: layout.generation };
+  }
+
+  /** Brings this partition's copy up to date. It asks instead of being told, so a replaced primary cannot set it back. */
+  follow(name: string): Promise<void> {
+    const { parts, layouts, copies, call, partition } = this.context;
+    return this.#receiving.run(name, async () => {
+      const layout = layouts.known(name);
+      if (layout === undefined) return this.#create(name);
+      await copies.saveLayout(name);
+      if (layout.primary === partition || !isSplit(layout)) return;
+      const shared = await call(layout.primary, 'describe', { name, partition, usage: this.#usage(name) });
+      if (shared?.generation !== layout.generation) await layouts.read(name);
+      if (shared === undefined || layouts.known(name)?.primary !== layout.primary) return;
+      const bucket = localBucket(this.context, name);
+      parts.metadataStore.quotas.elsewhere.set(bucket.directory, shared.elsewhere);
+      await copies.update(bucket, shared);
+    });
+  }
+
+  /** The target of a move lacks the bucket, and so may any partition whose index has gone back. */
+  async #create(name: string): Promise<void> {
+    const { layouts, copies, call, partition } = this.context;
+    const entry = await layouts.read(name);
+    const members = membersOf(entry.layout);
+    if (!isSplit(entry.layout) || !members.includes(partition)) return;
+    for (const other of members) {
+      const shared = await call(other, 'describe', { name, partition, usage: NOTHING });
+      if (shared === undefined) continue;
+      await copies.update(await copies.create(shared, entry.layout), shared);
+      await layouts.read(name);
+      return;
+    }
+    if (entry.layout.primary === partition) await layouts.change(entry, { ...wholeLayout(name, partition), move: undefined });
+  }
+
+  /** Ends every transfer to this partition, and deletes the rows of all keys that it does not own. */
+  async #clear(name: string): Promise<Entry> {
+    const { parts, layouts, copies, partition } = this.context;
+    await checkDecided(this.context);
+    const entry = await layouts.fence(name);
+    const [bucket, { move }] = [localBucket(this.context, name), entry.layout];
+    if (move === undefined || ![move.to, ...move.from].includes(partition)) refuse('EAGAIN', `the move of "${name}" has ended`);
+    await this.#transfers.get(name)?.writer.close();
+    this.#transfers.delete(name);
+    await copies.saveLayout(name);
+    for (const gap of gapsOf(entry.layout, partition)) await removeSpan(parts, bucket, gap);
+    return entry;
+  }
+
+  async #begin({ name, from, generation, features }: Argument<'begin'>): Promise<Transfer> {
+    const { parts } = this.context;
+    for (const feature of features)
+      if (!parts.metadataStore.features.has(feature)) await parts.objects.changes.first(feature, async () => undefined);
+    const { layout, revision } = await this.#clear(name);
+    if (layout.generation !== generation) refuse('EAGAIN', `the move of "${name}" has changed`);
+    await parts.writeBack.room();
+    this.#transfers.set(name, { revision, writer: new SpanWriter(parts, localBucket(this.context, name), from) });
+    return { name, revision };
+  }
+
+  #writerOf({ name, revision }: Transfer): SpanWriter {
+    const transfer = this.#transfers.get(name);
+    return transfer?.revision === revision ? transfer.writer : refuse('EAGAIN', `the move of "${name}" was interrupted`);
+  }
+
+  async #finish(transfer: Transfer): Promise<void> {
+    const { lenders } = this.#writerOf(transfer);
+    this.#transfers.delete(transfer.name);
+    await Promise.all([this.checkpoint(), ...[...lenders].map((lender) => this.context.call(lender, 'checkpoint', undefined))]);
+  }
+
+  async #tidy({ name, isLast }: Argument<'tidy'>): Promise<void> {
+    const { parts, layouts, copies, drafts, partition } = this.context;
+    const leaves = ({ layout }: Entry): boolean => isLast && !membersOf(layout).includes(partition);
+    // An upload needs the bucket here until it passes its content on.
+    if (isLast && leaves(await layouts.read(name))) await waitFor(this.context, UPLOADS_WAIT_MS, () => !drafts.has(name));
+    await this.#receiving.run(name, async () => {
+      const bucket = parts.objects.buckets.get(name);
+      if (bucket === undefined) return;
+      const entry = await this.#clear(name);
+      if (!isLast) return;
+      await copies.forgetLinks(bucket);
+      this.#usages.delete(name);
+      if (leaves(entry)) await copies.remove(bucket);
+    });
+    if (isLast) await this.checkpoint();
+  }
+}

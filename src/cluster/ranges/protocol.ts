@@ -1,0 +1,120 @@
+/** The calls between the partitions of a split bucket, and what their implementations share. A bucket goes by its name. */
+import type { Clock } from '../../base/async/clock.js';
+import type { KeySpan } from '../../base/data/bucket-layout.js';
+import type { Log } from '../../base/log.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
+import type { Terms } from '../../frontend/s3/api/store.js';
+import type * as api from '../../namespace/api/object-store.js';
+import { ObjectError } from '../../namespace/api/object-store.js';
+import type { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
+import type { MovedDraft } from '../../namespace/ranges/moved-drafts.js';
+import type { RangeParts } from '../../namespace/ranges/parts.js';
+import type { MovedRecord, SharedBucket } from '../../namespace/ranges/records.js';
+import type { Usage } from '../../namespace/transactions/quotas.js';
+import type { SourceMethods } from '../partitions/remote-source.js';
+import type { Layouts } from './layouts.js';
+import { RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
+
+/** The revision of the bucket's entry identifies one attempt to send a span. */
+export interface Transfer {
+  readonly name: string;
+  readonly revision: number;
+}
+
+export interface MoveCalls {
+  admit(wanted: { readonly name: string; readonly classes: readonly string[]; readonly isNew: boolean }): Promise<void>;
+  /** The caller reports the usage of its copy's quota, and learns that of all others. */
+  describe(caller: {
+    readonly name: string;
+    readonly partition: number;
+    readonly usage: Usage;
+  }): Promise<(SharedBucket & { readonly elsewhere: Usage; readonly generation: number }) | undefined>;
+  /** Makes the partition read the layout, and copy the primary's settings. */
+  follow(name: string): Promise<void>;
+  /** @throws ObjectError InvalidBucketState if the partition's files cannot have versions */
+  checkVersioning(name: string): Promise<void>;
+  middle(range: { readonly name: string; readonly span: KeySpan }): Promise<{ count: number; key: string | undefined }>;
+  /** Makes the owner of the move's next keys send one step of them. */
+  handOver(name: string): Promise<void>;
+  begin(sender: {
+    readonly name: string;
+    readonly from: number;
+    readonly generation: number;
+    readonly features: readonly OptionalFeature[];
+  }): Promise<Transfer>;
+  add(batch: Transfer & { readonly records: readonly MovedRecord[]; readonly nextId: number }): Promise<void>;
+  /** Resolves when the rows and their loans would survive the loss of etcd. */
+  finish(transfer: Transfer): Promise<void>;
+  /** Deletes the rows of other partitions' keys. At the end of a move, a partition that does not need the bucket also removes it. */
+  tidy(wanted: { readonly name: string; readonly isLast: boolean }): Promise<void>;
+  /** Resolves with the leader's epoch once a checkpoint has all that is committed. */
+  checkpoint(nothing: undefined): Promise<number>;
+  newestSnapshot(nothing: undefined): Promise<{ readonly name: string; readonly ageMs: number } | undefined>;
+}
+
+export interface OnBucket {
+  readonly bucket: Pick<api.Bucket, 'name' | 'owner'>;
+}
+type OnKey = OnBucket & { readonly key: string };
+export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
+export type SentDraft = MovedDraft & { readonly from: number; readonly epoch: number };
+
+/** Each is answered by the partition itself, and fails with KeyMoved if that does not own the keys. */
+export interface KeyCalls extends SourceMethods {
+  list(wanted: OnBucket & api.ListOptions): Promise<api.Listing>;
+  listVersions(wanted: OnBucket & Parameters<api.Versions['list']>[1]): Promise<api.VersionListing>;
+  listUploads(wanted: OnBucket & Parameters<api.MultipartUploads['list']>[1]): Promise<api.UploadListing>;
+  versionsOf(wanted: OnKey & { readonly limit: number; readonly after: number | undefined }): Promise<api.ListedVersion[]>;
+  restore(wanted: OnKey & { readonly version: number }): Promise<api.ObjectSummary | undefined>;
+  delete(wanted: OnKey & { readonly options: WithTerms<api.DeleteOptions> }): Promise<api.Deleted>;
+  put(wanted: OnKey & { readonly draft: SentDraft; readonly options: WithTerms<api.PutOptions> }): Promise<api.ObjectSummary>;
+  upload(wanted: OnBucket & api.UploadName): Promise<api.Upload>;
+  usage(wanted: OnBucket & api.UploadName): Promise<api.UploadUsage>;
+  abort(wanted: OnBucket & api.UploadName): Promise<void>;
+  putPart(
+    wanted: OnBucket & api.UploadName & { readonly draft: SentDraft; readonly part: Pick<api.Part, 'number' | 'etag' | 'checksum'> },
+  ): Promise<api.Part>;
+  configure(wanted: OnBucket & { readonly setting: string; readonly value: string | undefined }): Promise<void>;
+}
+
+export type RangeCalls = MoveCalls & KeyCalls;
+
+/** Calls the leader of a partition, which may be the caller. */
+export type RangeCall = <Name extends keyof RangeCalls>(
+  partition: number,
+  name: Name,
+  argument: Parameters<RangeCalls[Name]>[0],
+) => Promise<Awaited<ReturnType<RangeCalls[Name]>>>;
+
+export interface RangeContext {
+  readonly partition: number;
+  readonly parts: RangeParts;
+  readonly copies: BucketCopies;
+  readonly layouts: Layouts;
+  readonly call: RangeCall;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Counts the open drafts of each bucket that has one. */
+  readonly drafts: Map<string, number>;
+  readonly stepFiles: number;
+  /** @throws OperatingError once the leader is stopping */
+  readonly checkRunning: () => void;
+}
+
+/** Returns this partition's copy of a bucket. @throws ObjectError KeyMoved */
+export function localBucket({ parts }: RangeContext, name: string): api.Bucket {
+  const bucket = parts.objects.buckets.get(name);
+  if (bucket === undefined) throw new ObjectError('KeyMoved', `the partition does not have the bucket "${name}"`);
+  return bucket;
+}
+
+/** Resolves with false if the condition does not hold within the time. */
+export async function waitFor({ clock, checkRunning }: RangeContext, limitMs: number, holds: () => boolean): Promise<boolean> {
+  const endMs = clock.monotonicMs() + limitMs;
+  for (let pauseMs = RETRY_MS_MIN; !holds(); pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+    if (clock.monotonicMs() >= endMs) return false;
+    checkRunning();
+    await clock.sleep(pauseMs);
+  }
+  return true;
+}

@@ -1,0 +1,57 @@
+/** Converts the answers of `RangeCalls` for another partition, which needs the class of an error and has other numbers for storage classes. */
+import { asOperatingError } from '../../base/errors.js';
+import { errorOf, failureOf, type Failure } from '../../frontend/s3/remote/failures.js';
+import type { ClassSet } from '../../namespace/transactions/class-set.js';
+import type { RangeCalls } from './protocol.js';
+
+export interface Question {
+  readonly name: keyof RangeCalls;
+  readonly argument: unknown;
+}
+
+export type Answer = { readonly value: unknown; readonly classes: ReadonlyMap<number, string> } | { readonly failure: Failure };
+
+/** These must not run twice. */
+export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
+  'add',
+  'restore',
+  'delete',
+  'put',
+  'putPart',
+  'abort',
+  'configure',
+] as const);
+
+/** A call waits only for those of a lower rank. Each rank has its own queue, so full queues cannot wait for each other. */
+export const RANKS: Partial<Record<keyof RangeCalls, number>> = {
+  configure: 3,
+  handOver: 2,
+  follow: 1,
+  begin: 1,
+  add: 1,
+  finish: 1,
+  tidy: 1,
+  put: 1,
+  putPart: 1,
+};
+
+export async function answerOf(result: Promise<unknown>, classes: ClassSet): Promise<Answer> {
+  try {
+    return { value: await result, classes: new Map(classes.all().map(({ number, name }) => [number, name])) };
+  } catch (thrown) {
+    return { failure: failureOf(asOperatingError(thrown)) };
+  }
+}
+
+/** @throws OperatingError */
+export function resultOf(answer: Answer, classes: ClassSet): unknown {
+  if ('failure' in answer) throw errorOf(answer.failure);
+  const renumber = (value: unknown): void => {
+    if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return;
+    if ('storageClass' in value && typeof value.storageClass === 'number')
+      value.storageClass = classes.numberOf(answer.classes.get(value.storageClass) ?? '');
+    else Object.values(value).forEach(renumber);
+  };
+  if (answer.classes.size > 1) renumber(answer.value);
+  return answer.value;
+}

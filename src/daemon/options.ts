@@ -1,0 +1,30 @@
+/** What a daemon is given, and what it leaves for the next one. */
+import type { OperationTable } from '../admin/api/table.js';
+import type { PartitionFront } from '../node/partition/front.js';
+import type { PoolEnvironment } from '../pool/environment.js';
+import type { MountSessionOptions } from './mount-session.js';
+import type { S3ServiceOptions } from './s3-service.js';
+
+export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOptions, 'sharedS3Settings' | 'listeners'> {
+  /** Without a mount: the verb of the command for which the pool is opened. */
+  readonly work?: string | undefined;
+  /** Whether `start` fails if S3 is enabled and its server cannot start. */
+  readonly needsS3?: boolean;
+  /** Called if the working replica fails. The next daemon builds a new one. */
+  readonly workingFailed?: () => void;
+  readonly progress: (text: string) => void;
+  /** Connects a partition with the rest of its cluster. */
+  readonly front?: PartitionFront | undefined;
+  /** The environment of a partition. The default is that of a pool on this machine. */
+  readonly environment?: PoolEnvironment;
+  /** The default is the table of all operations. */
+  readonly table?: OperationTable;
+}
+
+/** A mount that waits for the next daemon. */
+export interface HandedOver {
+  /** The FUSE connection, with no request in progress. Undefined if nothing is mounted; the next daemon then starts as the first did. */
+  readonly connection: number | undefined;
+  /** The command that starts the next daemon: program, options and main module. */
+  readonly command: readonly string[];
+}

@@ -1,0 +1,145 @@
+/** Creates, updates and removes this partition's copy of a split bucket, and stores its layout. */
+import { isDeepStrictEqual } from 'node:util';
+import { covers, rangesOf, type Layout } from '../../base/data/bucket-layout.js';
+import { refuse } from '../../base/errors.js';
+import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { pages } from '../../index/kv/pages.js';
+import { decodeLayoutRow, encodeBucket, encodeLayoutRow, layoutKey, movedLinkRange } from '../../index/schema/bucket-rows.js';
+import { changedInode, ROOT_INO } from '../../index/schema/inode-row.js';
+import { ACCESS_SETTINGS, aclIdOf } from '../api/access-settings.js';
+import type { Bucket } from '../api/object-store.js';
+import { REPLICATION_SETTING, rulesOf } from '../api/outbox.js';
+import { BUCKETS_MAX } from '../limits.js';
+import { ESCAPED_KEYS_DIRECTORY } from '../objects/keys.js';
+import { nameOf } from '../transactions/entry-names.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { bucketAround } from '../tree/bucket-directories.js';
+import { directory } from '../tree/directories.js';
+import { makeDirectory } from '../tree/entries.js';
+import { classNamed, moveStep, type RangeParts } from './parts.js';
+import type { SharedBucket } from './records.js';
+import { limitsOf } from './span-reader.js';
+import { removeEntry } from './span-removal.js';
+
+export class BucketCopies {
+  /** @param partition the number of this partition */
+  constructor(
+    private readonly parts: RangeParts,
+    private readonly partition: number,
+  ) {}
+
+  describe(bucket: Bucket): SharedBucket {
+    return { bucket, quota: limitsOf(this.parts, bucket.directory) };
+  }
+
+  /** Precedes a move of the bucket's keys. @throws OperatingError if they cannot leave */
+  async release(given: Bucket): Promise<void> {
+    const { metadataStore, activeInodes, objects } = this.parts;
+    const { name, directory: top } = given;
+    await objects.changes.first('bucket-ranges', async (change) => {
+      const isInside = async (ino: number): Promise<boolean> => (await bucketAround(change, metadataStore.buckets, ino))?.name === name;
+      const promote = 'Promote the replica first, with "ostraka backup promote".';
+      if (top === ROOT_INO) refuse('EINVAL', `the bucket "${name}" is the root directory of its partition, which cannot move`);
+      if ((await metadataStore.replicas.around(top)) !== undefined) refuse('EROFS', `the bucket "${name}" lies in a replica`, promote);
+      for (const replica of metadataStore.replicas.all())
+        if (await isInside(replica.directory)) refuse('EROFS', `the bucket "${name}" contains a replica`, promote);
+      for (const { ino, row } of activeInodes.all())
+        if (activeInodes.mayBeDirty(ino) && (await isInside(row.parent)))
+          refuse('EBUSY', `a mount has a file of the bucket "${name}" open for writing`, 'Stop the programs that write there.');
+      const bucket = objects.changes.checkBucket(given);
+      objects.buckets.putIn(change, { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.aclId, aclIdOf(bucket)) });
+    });
+  }
+
+  /** @throws OperatingError unless this partition can take keys of these storage classes, and if `isNew` also the bucket */
+  async admit(name: string, classes: readonly string[], isNew: boolean): Promise<void> {
+    await this.parts.objects.changes.first('bucket-ranges', async (change) => {
+      for (const each of classes) classNamed(change.classes, each);
+      if (isNew) await this.#checkRoom(change, name);
+    });
+  }
+
+  async #checkRoom(change: MetadataTransaction, name: string): Promise<void> {
+    const [{ metadataStore, objects }, { partition }] = [this.parts, this];
+    if (metadataStore.buckets.size >= BUCKETS_MAX) refuse('ENOSPC', `partition ${partition} has ${BUCKETS_MAX} buckets already`);
+    if (metadataStore.buckets.has(ROOT_INO) || metadataStore.isReadOnlyTree(ROOT_INO))
+      refuse('EINVAL', `the root directory of partition ${partition} is a bucket or a replica`);
+    if (objects.buckets.get(name) !== undefined) refuse('EEXIST', `partition ${partition} has a hidden bucket named "${name}"`);
+    if ((await change.dirent(ROOT_INO, name)) !== undefined)
+      refuse('EEXIST', `/${name} exists in partition ${partition}`, 'Rename or remove it through a mount of that partition.');
+  }
+
+  /** The directory is private until the first keys bring its attributes. */
+  async create({ bucket }: SharedBucket, layout: Layout): Promise<Bucket> {
+    const [{ objects, metadataStore }, { partition }] = [this.parts, this];
+    await objects.changes.first('bucket-ranges', async () => undefined);
+    await objects.buckets.gainFeatures(bucket);
+    return objects.changes.first('s3', async (change, now) => {
+      await this.#checkRoom(change, bucket.name);
+      const made = await makeDirectory(change, { parent: ROOT_INO, name: bucket.name }, { uid: 0, gid: 0 }, now);
+      change.putInode(changedInode(made, { mode: made.mode & ~0o077 }));
+      change.put(layoutKey(made.ino), encodeLayoutRow({ directory: made.ino, partition, layout }));
+      change.onCommit(() => metadataStore.splitBuckets.setLayout(made.ino, layout, partition));
+      return objects.buckets.putIn(change, { ...bucket, directory: made.ino });
+    });
+  }
+
+  async update(own: Bucket, { bucket, quota }: SharedBucket): Promise<void> {
+    const { objects, quotas } = this.parts;
+    const wanted = { ...bucket, directory: own.directory };
+    const write = async (change: MetadataTransaction): Promise<void> => {
+      if (own.settings.get(REPLICATION_SETTING) !== wanted.settings.get(REPLICATION_SETTING)) this.#scan(change, wanted);
+      objects.buckets.putIn(change, wanted);
+    };
+    if (!encodeBucket(own).equals(encodeBucket(wanted))) await objects.buckets.prepared(own, wanted, () => objects.changes.run(write));
+    if (isDeepStrictEqual(quota, limitsOf(this.parts, own.directory))) return;
+    if (quota === undefined) await quotas.clear(own.directory);
+    else await quotas.set(own.directory, { bytesMax: quota.bytesMax ?? null, inodesMax: quota.inodesMax ?? null });
+  }
+
+  /** Has replication search the bucket for versions that lack a copy. */
+  #scan(change: MetadataTransaction, bucket: Bucket): void {
+    const queues = this.parts.outbox.queuesIn(change);
+    for (const { target, enabled } of rulesOf(bucket).replication)
+      if (enabled && queues.get(target) !== undefined) queues.beginScan(target);
+    queues.finish();
+  }
+
+  /** Writes the layout that is in memory to the index, unless it is there. */
+  async saveLayout(name: string): Promise<void> {
+    const [{ objects, metadataStore }, { partition }] = [this.parts, this];
+    if (!metadataStore.features.has('bucket-ranges')) await objects.changes.first('bucket-ranges', async () => undefined);
+    await objects.changes.commit(async (change) => {
+      const bucket = objects.buckets.get(name);
+      const layout = bucket && metadataStore.splitBuckets.layoutOf(bucket.directory);
+      if (bucket === undefined || layout === undefined) return;
+      const [key, row] = [layoutKey(bucket.directory), encodeLayoutRow({ directory: bucket.directory, partition, layout })];
+      const value = await change.get(key);
+      if (value?.equals(row) === true) return;
+      change.put(key, row);
+      const before = rangesOf(value === undefined ? layout : decodeLayoutRow({ key, value }).layout, partition);
+      // The queues of the other partition have named the pending versions of the keys that have arrived.
+      if (rangesOf(layout, partition).some((range) => !before.some((old) => covers(old, range)))) this.#scan(change, bucket);
+    });
+  }
+
+  /** Follows the end of a move. */
+  async forgetLinks(bucket: Bucket): Promise<void> {
+    const { metadataStore, clock } = this.parts;
+    for await (const rows of pages(metadataStore.index, movedLinkRange(bucket.directory, CHANGE_STEP_ROWS), clock))
+      await metadataStore.cleanUp((change) => rows.forEach(({ key }) => change.delete(key)));
+  }
+
+  /** Removes a bucket without keys. Its directory stays if a mount has left files in `.s3-keys` that are no keys. */
+  async remove(bucket: Bucket): Promise<void> {
+    const { parts } = this;
+    await moveStep(parts, async (change) => {
+      parts.objects.buckets.removeIn(change, bucket);
+      await removeEntry(parts, change, bucket.directory, [ESCAPED_KEYS_DIRECTORY]);
+      const top = await directory(change, bucket.directory);
+      const name = await nameOf(change, top);
+      if (name !== undefined) await removeEntry(parts, change, top.parent, [name]);
+    });
+    parts.metadataStore.quotas.elsewhere.delete(bucket.directory);
+  }
+}
