@@ -32,7 +32,7 @@ import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
 import { placementOf, type Placement } from './read/placement.js';
 import type { ReadResult } from './read/reader.js';
-import type { QuotaKeeper, QuotaLimits } from './tree/quota-keeper.js';
+import type { QuotaLimits } from './tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from './recovery.js';
 import { statusOf } from './content/space.js';
 import { PublicComponents } from './public-components.js';
