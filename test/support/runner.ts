@@ -24,7 +24,12 @@ const JOBS = Math.min(8, 2 * availableParallelism());
 const TIMEOUT_SECONDS = 400;
 const LONG_TIMEOUT_SECONDS = 1200;
 /** These files boot a container, whose mount namespace would keep the mounts of other tests alive. They run last, one at a time. */
-const RUN_ALONE = new Set(['long/monitoring/service-alerts', 'long/operations/debian-package', 'long/operations/systemd']);
+const RUN_ALONE = new Set([
+  'long/monitoring/service-alerts',
+  'long/operations/debian-package',
+  'long/operations/systemd',
+  'long/operations/systemd-node',
+]);
 /** These slow files would otherwise start near the end, and run on while the other cores are idle. */
 const RUN_FIRST = ['simulation/histories', 'simulation/mutations/mutations', 'quorum/exhaustive'];
 const SUFFIX = '.test.js';
