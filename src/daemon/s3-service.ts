@@ -16,7 +16,7 @@ import type { ObjectStore } from '../namespace/api/object-store.js';
 import type { PartitionFront } from '../node/partition/front.js';
 import { S3Runner, type S3RunnerOptions, type ServerSettings } from '../node/s3-runner.js';
 import type { KeptListeners } from '../process/kept-listeners.js';
-import { launchS3Worker } from '../process/launch-worker.js';
+import { launchWorker } from '../process/launch-worker.js';
 
 const SHARED_SETTINGS_MS = 500;
 /** The daemon's own threads need about half of the processors. It can keep about this many workers busy. */
@@ -98,7 +98,7 @@ export class S3Service extends S3Runner {
     };
     const processes = {
       workers: workersFor(settings),
-      launch: (descriptors: readonly number[]) => launchS3Worker(definition.name, descriptors),
+      launch: (descriptors: readonly number[]) => launchWorker('s3', definition.name, descriptors),
     };
     const options = { ...settings, ...processes, store, encrypted, clock: systemClock, random: systemRandom, log, audit };
     const start = (cluster: Pick<S3ServerOptions, 'partition' | 'others'>): Promise<S3Server> =>

@@ -160,6 +160,8 @@ export const OBJECT_SMALL_PIECE_BYTES = 64 * KiB;
 export const DIRECT_READS_MAX = 8;
 /** The extents that a reader of an object pins in advance, at about 100 bytes each. As full blobs they cover 64 GiB. */
 export const OBJECT_EXTENTS_MAX = 8192;
+/** Another node reads an extent of at least this size by itself. Smaller ones would each cost it two round trips. */
+export const LOCATED_BYTES_MIN = 128 * KiB;
 /** The inline data among those extents. */
 export const OBJECT_INLINE_BYTES_MAX = 1 * MiB;
 /** The parts that one transaction removes. Each may drop CHANGE_STEP_ROWS extents. */

@@ -1,31 +1,52 @@
 /** Runs a node's S3 router with the machine's own settings and those that the cluster shares. */
+import { availableParallelism } from 'node:os';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import type { KeyValueStore } from '../cluster/api/key-value.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
+import { TRANSFER_WORKERS_MAX } from '../cluster/routing/limits.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
+import { TransferWorkers } from '../cluster/routing/transfer-workers.js';
+import { serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
 import { readDefinition } from '../config/pool-definition.js';
 import type { S3Settings } from '../config/s3-settings.js';
+import { launchWorker } from '../process/launch-worker.js';
 import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
 import { S3Runner, type S3RunnerOptions } from './s3-runner.js';
 
 export interface RouterServiceOptions extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'> {
+  readonly cluster: ClusterSettings;
   readonly kv: KeyValueStore;
   readonly view: WatchedCluster;
 }
 
 export class RouterService extends S3Runner {
   readonly #options: RouterServiceOptions;
+  readonly #transfers: TransferWorkers;
   #changes = 0;
 
   constructor(options: RouterServiceOptions) {
-    const { folders, definition, view, peers, buckets, log } = options;
+    const { folders, definition, cluster, view, peers, buckets, log } = options;
     const complete = (own: S3Settings | undefined): S3Settings | undefined => own && withSharedSettings(own, view.registry);
+    const transfers = new TransferWorkers({
+      workersMax: Math.min(Math.ceil(availableParallelism() / 2), TRANSFER_WORKERS_MAX),
+      leads: (partition) => view.leaderOf(partition)?.name === cluster.node.name,
+      socketOf: (worker) => serviceSocket(folders, cluster.name, `transfer-${worker}`),
+      launch: (listener) => launchWorker('transfer', cluster.name, [listener]),
+      clock: systemClock,
+      log,
+    });
     super(options, {
       settings: complete(definition.s3),
       read: async () => complete((await readDefinition(folders, definition.name)).s3),
-      listen: (settings) => startRouter({ ...settings, peers, buckets, clock: systemClock, random: systemRandom, log }),
+      listen: (settings) => startRouter({ ...settings, peers, buckets, transfers, clock: systemClock, random: systemRandom, log }),
     });
     this.#options = options;
+    this.#transfers = transfers;
+  }
+
+  override async stop(): Promise<void> {
+    await super.stop();
+    await this.#transfers.close();
   }
 
   /** Applies the operator's settings to this node, and their shared part to all nodes. Undefined stops only this node's router. */

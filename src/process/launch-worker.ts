@@ -1,4 +1,4 @@
-/** Starts a worker process of the daemon. */
+/** Starts a worker process of a daemon or a node. */
 import { spawn } from 'node:child_process';
 import { Socket } from 'node:net';
 import { getPriority, setPriority } from 'node:os';
@@ -13,8 +13,8 @@ const NORMAL_PRIORITY = getPriority();
  * @param descriptors they follow the socket to this process, which is the worker's descriptor 3
  * @throws what `spawn` reports
  */
-export async function launchS3Worker(pool: string, descriptors: readonly number[]): Promise<LaunchedWorker> {
-  const [file = '', ...args] = [...daemonCommand('s3-worker-main.js'), pool];
+export async function launchWorker(kind: 's3' | 'transfer', pool: string, descriptors: readonly number[]): Promise<LaunchedWorker> {
+  const [file = '', ...args] = [...daemonCommand(`${kind}-worker-main.js`), pool];
   const child = spawn(file, args, {
     stdio: ['ignore', 'ignore', 'inherit', 'pipe', ...descriptors],
     cwd: '/',

@@ -4,7 +4,7 @@
  */
 import { assert } from '../base/assert.js';
 import { withFinally } from '../base/async/awaitable.js';
-import type { OperatingError } from '../base/errors.js';
+import { refuse, type OperatingError } from '../base/errors.js';
 import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../base/data/ids.js';
 import { BLOB_BYTES_MAX, BLOB_SHARDS_MAX, COMMIT_INLINE_BYTES_MAX, FRAME_BYTES, STORES_IN_FLIGHT_MAX } from '../base/limits.js';
 import type { Location } from '../base/data/location.js';
@@ -35,6 +35,8 @@ import type {
   StoredBlob,
   SegmentFilter,
 } from './api/storage.js';
+import type { BlobSource, RemoteContent } from './api/direct.js';
+import { sourceOf, storeFrom } from './direct/leases.js';
 import { synchronousCodec } from './codec/chunk-codec.js';
 import { Encoder, type Encoded } from './codec/encoder.js';
 import { StoredBuffers } from './codec/stored-buffers.js';
@@ -153,6 +155,19 @@ class BlobStorage implements Storage {
         return this.#encoder.with(blob, data, profile, (encoded) => this.#write(blob, encoded, profile, streamed));
       });
     });
+  }
+
+  /** It takes no slot, because it needs no memory here, and a paused node must not hold up other writes. */
+  storeFrom(content: RemoteContent, profile: BlobProfile): Promise<StoredBlob> {
+    return this.#run(async () => {
+      if (content.length > this.blobBytesMax) refuse('EFBIG', 'another node has offered a blob that is too large');
+      await this.#boundUnsynced();
+      return stored(await storeFrom(this.#pool, this.#writer, makeBlobId(this.#pool.options.epoch, this.#blobs++), content, profile));
+    });
+  }
+
+  sourceOf(location: Location, bytes: number): BlobSource | undefined {
+    return sourceOf(this.#pool, location, bytes);
   }
 
   async #write(blob: BlobId, { fields, data }: Encoded, { k, m, storageClass }: BlobProfile, streamed: boolean): Promise<StoredBlob> {

@@ -87,3 +87,8 @@ export const DECODING_BYTES_MAX = 34 * MiB;
 export const DECODED_BLOBS_MAX = 2048;
 /** The sets of shards that are tried for a chunk that fails to decode. This covers every set up to a 6+3 code, and any pair up to 22 shards. */
 export const SHARD_SEARCH_TRIES_MAX = 256;
+
+/** A transfer worker leaves a store to the leaders for this long after a failure. Finding that it is still silent takes 9 s. */
+export const DIRECT_AVOID_MS = 30_000;
+/** The stores to which it keeps a client. Each partition has its own addresses. */
+export const DIRECT_STORES_MAX = 2048;

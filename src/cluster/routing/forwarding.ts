@@ -3,7 +3,8 @@
  * not execute it, or if it is a read. Until the server asks for a long body, that stays with the client, so it can go to the next leader.
  */
 import { Buffer } from 'node:buffer';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import { ClusterError, summaryOf } from '../../frontend/s3/api/partition.js';
 import { envelopeLine, HOP_HEADERS, unavailable, type Envelope } from '../../frontend/s3/http/hop.js';
@@ -11,6 +12,7 @@ import { S3Error } from '../../frontend/s3/protocol/errors.js';
 import { Hold } from '../peers/hold.js';
 import type { Peers } from '../peers/peers.js';
 import type { ConnectionPool } from './connection-pool.js';
+import { DirectLink, type Transfers } from './direct-link.js';
 import type { LeaderConnection, ResponseHead } from './leader-connection.js';
 import { READ_RESENDS_MAX, REDIRECTIONS_MAX } from './limits.js';
 
@@ -31,7 +33,7 @@ export interface ForwardedRequest {
   /** Names and values, alternating. They are valid HTTP, and announce the body. */
   readonly rawHeaders: readonly string[];
   readonly body: Buffer | StreamedBody;
-  readonly envelope: Omit<Envelope, 'token' | 'waits'>;
+  readonly envelope: Omit<Envelope, 'token' | 'waits' | 'direct'>;
   /** Returns the partition to ask. It is called for each attempt, until a server names one. */
   readonly partition: () => number;
   /** Receives the access key once the leader has verified the signature. */
@@ -58,6 +60,10 @@ export class Forwarding {
   /** True if the connection can serve another request once `#unreadBytes` of the response are read. */
   #reusable = false;
   #unreadBytes = 0;
+  /** The content that the client has received. */
+  #passedBytes = 0;
+  /** True if the leader has accepted a direct transfer in this attempt. */
+  #isDirect = false;
   #redirected: number | undefined;
   #redirections = 0;
   #resends = 0;
@@ -69,6 +75,7 @@ export class Forwarding {
     private readonly peers: Peers,
     private readonly pool: ConnectionPool,
     private readonly request: ForwardedRequest,
+    private transfers?: Transfers,
   ) {}
 
   /** The caller must call `close` in any case. @throws S3Error */
@@ -128,9 +135,15 @@ export class Forwarding {
     let head: ResponseHead;
     try {
       head = await this.#converse(this.#connection);
+      if (head.headers.has(HOP_HEADERS.direct)) await this.#download(this.#connection);
     } catch (thrown) {
       if (thrown instanceof S3Error) throw thrown;
       const { message } = asOperatingError(thrown);
+      if (this.#isDirect && !this.#streamed) {
+        // No byte of the body has moved, so the leader can still transfer it, or say what is wrong with it.
+        this.transfers = undefined;
+        return message;
+      }
       if (this.#mayRepeatRead()) return message;
       const summary = summaryOf(this.peers.view.failure ?? this.peers.view.whyLeaderless(partition));
       const etcd = summary === undefined ? '' : `${summary}, `;
@@ -149,9 +162,25 @@ export class Forwarding {
     if (this.#closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
   }
 
-  #requestHead(token: string, waits: boolean): string {
+  async #link(leader: LeaderConnection): Promise<DirectLink> {
+    const transfers = this.transfers ?? refuse('EPROTO', 'the leader has begun a direct transfer that was not offered');
+    [this.#isDirect, this.#reusable] = [true, false];
+    return new DirectLink(leader, await transfers.open(this.#passedBytes));
+  }
+
+  /** Makes a transfer worker the source of the content, and waits for its first byte. */
+  async #download(leader: LeaderConnection): Promise<void> {
+    const link = await this.#link(leader);
+    link.follow();
+    this.#connection = link.body;
+    this.#unreadBytes -= this.#passedBytes;
+    await link.body.readable();
+  }
+
+  #requestHead({ token, partition }: LeaderConnection, waits: boolean): string {
     const { method, url, rawHeaders, envelope } = this.request;
-    let text = `${method} ${url} HTTP/1.1\r\n${envelopeLine({ token, waits, ...envelope })}`;
+    const direct = method === (waits ? 'PUT' : 'GET') && this.transfers?.offers(partition) === true ? DIRECT_VERSION : undefined;
+    let text = `${method} ${url} HTTP/1.1\r\n${envelopeLine({ token, waits, direct, ...envelope })}`;
     for (let at = 0; at < rawHeaders.length; at += 2) text += `${rawHeaders[at]}: ${rawHeaders[at + 1]}\r\n`;
     return `${text}\r\n`;
   }
@@ -160,9 +189,20 @@ export class Forwarding {
   async #converse(connection: LeaderConnection): Promise<ResponseHead> {
     const { method, body, signed } = this.request;
     const isSmall = Buffer.isBuffer(body);
-    const text = this.#requestHead(connection.token, !isSmall);
+    const text = this.#requestHead(connection, !isSmall);
     void (isSmall && body.length > 0 ? connection.write(text, body) : connection.write(text));
     const upload: { sent: boolean; failure?: unknown } = { sent: isSmall };
+    const stream = (to: LeaderConnection, from: StreamedBody): Promise<void> => {
+      this.#streamed = true;
+      return sendBody(to, from, () => (upload.sent = true));
+    };
+    const failed = (error: unknown): void => {
+      crashOnBug(error);
+      upload.failure = error;
+      if (!upload.sent) connection.close();
+    };
+    let link: DirectLink | undefined;
+    this.#isDirect = false;
     try {
       for (;;) {
         const head = await connection.readHead().catch((error: unknown) => {
@@ -178,15 +218,17 @@ export class Forwarding {
           this.#unreadBytes = method === 'HEAD' ? 0 : Number(valueOf(head, 'content-length') ?? (head.status === 200 ? Infinity : 0));
           return head;
         }
-        if (head.status !== 100 || isSmall || this.#streamed) continue;
-        this.#streamed = true;
-        void sendBody(connection, body, () => (upload.sent = true)).catch((error: unknown) => {
-          crashOnBug(error);
-          upload.failure = error;
-          if (!upload.sent) connection.close();
-        });
+        if (isSmall) continue;
+        if (head.status === 100 && !this.#streamed) void stream(connection, body).catch(failed);
+        if (!head.headers.has(HOP_HEADERS.direct)) continue;
+        if (link === undefined) {
+          link = await this.#link(connection);
+          void link.upload((worker) => stream(worker, { ...body, chunked: false })).catch(failed);
+        }
+        await link.relay(head);
       }
     } finally {
+      link?.close();
       if (!isSmall && this.#streamed && !upload.sent) {
         // The leader has answered early. Its response must still be read, so the interruption must not close the connection.
         upload.sent = true;
@@ -203,8 +245,8 @@ export class Forwarding {
   /** If the leader fails in the middle of an object, the rest comes from the next one. */
   async *#content(first: ResponseHead): AsyncGenerator<Uint8Array, void, undefined> {
     const totalBytes = this.#unreadBytes;
-    for (let passedBytes = 0; passedBytes < totalBytes;) {
-      const repeatedBytes = passedBytes - (totalBytes - this.#unreadBytes);
+    while (this.#passedBytes < totalBytes) {
+      const repeatedBytes = this.#passedBytes - (totalBytes - this.#unreadBytes);
       let piece: Buffer;
       try {
         if (this.#connection === undefined) throw new OperatingError('ECONNRESET', 'the request has ended');
@@ -218,7 +260,7 @@ export class Forwarding {
       this.#unreadBytes -= piece.length;
       if (this.#unreadBytes === 0) this.#release();
       if (repeatedBytes > 0) continue;
-      passedBytes += piece.length;
+      this.#passedBytes += piece.length;
       yield piece;
     }
   }

@@ -96,6 +96,11 @@ export class LeaderConnection {
     }
   }
 
+  /** Waits for the next byte. @throws OperatingError ECONNRESET */
+  async readable(): Promise<void> {
+    this.#putBack(await this.read(Infinity));
+  }
+
   close(): void {
     this.socket.destroy();
   }

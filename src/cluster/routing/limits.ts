@@ -22,3 +22,9 @@ export const READ_RESENDS_MAX = 3;
 export const REDIRECTIONS_MAX = 3;
 /** The time that requests in progress get when the router closes. It covers a change of the leader. */
 export const ROUTER_GRACE_MS = 20_000;
+/** Each transfer holds at least 1 MiB in its worker, which has buffers for this many. Further requests pass through the leader. */
+export const TRANSFERS_PER_WORKER_MAX = 128;
+/** No direct transfer is offered for this long after a transfer worker has failed, so one that cannot start costs little. */
+export const TRANSFER_PAUSE_MS = 10_000;
+/** A node has one transfer worker for every two processors, up to this many. Its router cannot keep more of them busy. */
+export const TRANSFER_WORKERS_MAX = 8;

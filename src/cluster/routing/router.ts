@@ -23,6 +23,7 @@ import { bucketOfSite, errorPage, parseSiteTarget, WEBSITE_HOP } from '../../fro
 import type { BucketLocator } from '../partitions/bucket-map.js';
 import type { Peers } from '../peers/peers.js';
 import { ConnectionPool } from './connection-pool.js';
+import type { Transfers } from './direct-link.js';
 import { Forwarding, type ForwardedRequest, type StreamedBody } from './forwarding.js';
 import { InFlight, type Place } from './in-flight.js';
 import { ROUTER_GRACE_MS, SMALL_BODY_BYTES, UNVERIFIED_BODY_BYTES } from './limits.js';
@@ -32,6 +33,8 @@ export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partitio
   readonly domain?: string | undefined;
   readonly peers: Peers;
   readonly buckets: BucketLocator;
+  /** Without them, all content passes through the leaders. */
+  readonly transfers?: Transfers | undefined;
   /** With this, the router serves the websites of buckets. */
   readonly websites?: WebsiteHosts | undefined;
   /** With this, the router serves the console. The function answers a request itself, or leaves it to the leader of partition 0. */
@@ -140,7 +143,7 @@ class Router implements Responder {
         ticket.verify(keyId);
         place?.verify();
       };
-      forwarding = new Forwarding(this.options.peers, this.pool, { ...forwarded, signed });
+      forwarding = new Forwarding(this.options.peers, this.pool, { ...forwarded, signed }, this.options.transfers);
       if (connection.closed) return;
       const answer = await forwarding.send();
       if (!answer.isFailure) connection.served = true;

@@ -85,6 +85,11 @@ export class ObjectDisk implements Disk {
     return Promise.reject(this.#opened.store.error('ENOTSUP', path, 'is not a local file', 'A store cannot be a voter.'));
   }
 
+  /** Counts bytes that another node is about to read. */
+  countRead(bytes: number): void {
+    this.#opened.store.traffic.read.bytes += bytes;
+  }
+
   traffic(): Traffic {
     return addTraffic(noTraffic(), this.#opened.store.traffic);
   }

@@ -29,7 +29,12 @@ export class SegmentFile extends ObjectFile {
   async put(offset: number, content: Uint8Array): Promise<void> {
     this.checkWritable();
     assert(content.length <= STORE_RECORD_BYTES_MAX, () => `a record of ${content.length} bytes`);
-    await this.#objects.put(this.path, offset, content);
+    await this.#objects.put(this.path, offset, content.length, (key) => this.store.create(key, content));
+  }
+
+  /** Accounts for a record that another node writes, and settles like `written`. */
+  lease(offset: number, bytes: number, written: Promise<unknown>): Promise<void> {
+    return this.#objects.put(this.path, offset, bytes, () => this.store.countWrite(bytes, written));
   }
 
   /** Reads from `within` the object at `offset`, in one request. The result is empty if there is no such object. */

@@ -54,19 +54,20 @@ export class SegmentObjects {
     this.#store = store;
   }
 
-  async put(path: string, offset: number, content: Uint8Array): Promise<void> {
+  /** @param create writes the object */
+  async put(path: string, offset: number, bytes: number, create: (key: string) => Promise<void>): Promise<void> {
     const key = pieceKey(path, offset);
     const write = { freed: false };
     this.#writing.set(key, write);
     try {
-      await this.#store.create(key, content);
+      await create(key);
     } finally {
       this.#writing.delete(key);
-      this.#account(key, content.length);
+      this.#account(key, bytes);
       if (offset < (this.#listings.peek(path)?.to ?? 0)) this.forget(path);
       for (const listing of this.#listing) listing.overtaken ||= listing.path === path;
       // Nobody waits for this record any more. If it stays, the search for stranded records finds it.
-      if (write.freed) this.free(path, offset, content.length).catch(ignoreFailure);
+      if (write.freed) this.free(path, offset, bytes).catch(ignoreFailure);
     }
   }
 

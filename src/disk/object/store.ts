@@ -56,6 +56,15 @@ export class Store {
     this.traffic.write.bytes += content.length;
   }
 
+  /** Counts a write that another node makes. Its failure is not held against the store. */
+  async countWrite(bytes: number, written: Promise<unknown>): Promise<void> {
+    const [{ write }, startedMs] = [this.traffic, this.clock.monotonicMs()];
+    await written;
+    write.operations++;
+    write.bytes += bytes;
+    write.ms += this.clock.monotonicMs() - startedMs;
+  }
+
   /** Resolves with undefined if the object does not exist. */
   async read(key: string, range?: { readonly offset: number; readonly bytes: number }): Promise<Buffer | undefined> {
     const read = (): Promise<Buffer | undefined> =>

@@ -12,6 +12,13 @@ export function followStoreTimeout(timeoutMs: () => number): void {
   poolTimeoutMs = timeoutMs;
 }
 
+export const storeTimeoutMs = (): number => poolTimeoutMs();
+
+/** Works like `connectS3` for a pool that another process has opened, whose setting is `timeoutMs`. */
+export async function connectWithPoolTimeout(address: string, timeoutMs: number): Promise<VersionedClient> {
+  return connectS3(address, parseStoreAddress(address).timeoutMs ?? timeoutMs);
+}
+
 /**
  * Returns a client without contacting the store.
  * @throws OperatingError EINVAL for an invalid address, or the error of reading its `ca` file

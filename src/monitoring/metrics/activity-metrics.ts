@@ -59,6 +59,11 @@ function addS3(scrape: Scrape, sources: MetricsSources): void {
   scrape.counter('s3_responses_total', 'The S3 responses in each class of HTTP status.', responses);
   scrape.counter('s3_errors_total', 'The S3 responses with a status of 500 or more.', errors);
   scrape.counter('s3_sent_bytes_total', 'The bytes in the bodies of S3 responses.', s3.bytesOut);
+  scrape.counter(
+    's3_direct_bytes_total',
+    'The content that other nodes of a cluster have written to the stores or read from them, in place of the leader.',
+    Object.entries(s3.directBytes ?? {}).map(([direction, bytes]) => [{ direction }, bytes]),
+  );
   scrape.counter('s3_received_bytes_total', 'The bytes in the bodies of S3 requests.', s3.bytesIn);
   scrape.counter('s3_refusals_total', 'The S3 requests and connections that a limit refused or delayed.', refusals);
   scrape.gauge('s3_requests_in_flight', 'The S3 requests that are being served.', s3.load?.requests);

@@ -20,6 +20,8 @@ export interface S3Counters extends BodyBytes {
   readonly operations: readonly OperationStats[];
   /** The responses by the first digit of their status. */
   readonly responses: Readonly<Record<'2xx' | '3xx' | '4xx' | '5xx', number>>;
+  /** The content of finished requests that other nodes have written to the stores, and read from them. */
+  readonly directBytes?: Readonly<Record<'write' | 'read', number>>;
   /** Null while no server runs. */
   readonly load: Load | null;
   readonly workers?: WorkersState | undefined;
@@ -29,16 +31,18 @@ export class S3Meters {
   /** The names come from the server's table of routes, and never from a client. */
   readonly #meters = new Map<string, Meter>();
   readonly #responses = { '2xx': 0, '3xx': 0, '4xx': 0, '5xx': 0 };
+  readonly #directBytes = { write: 0, read: 0 };
   #bytesIn = 0;
   #bytesOut = 0;
 
-  record({ notes: { operation = UNKNOWN }, status, durationMs, bytesIn, bytesOut }: EndedRequest): void {
+  record({ notes: { operation = UNKNOWN, directBytes = 0 }, method, status, durationMs, bytesIn, bytesOut }: EndedRequest): void {
     let meter = this.#meters.get(operation);
     if (meter === undefined) this.#meters.set(operation, (meter = { histogram: new Histogram(), failures: 0, totalMs: 0 }));
     meter.histogram.add(durationMs);
     meter.totalMs += durationMs;
     if (status >= 500) meter.failures++;
     this.#responses[status < 300 ? '2xx' : status < 400 ? '3xx' : status < 500 ? '4xx' : '5xx']++;
+    this.#directBytes[method === 'GET' ? 'read' : 'write'] += directBytes;
     this.#bytesIn += bytesIn;
     this.#bytesOut += bytesOut;
   }
@@ -51,6 +55,7 @@ export class S3Meters {
       responses: { ...this.#responses },
       bytesIn: this.#bytesIn + bytesIn,
       bytesOut: this.#bytesOut + bytesOut,
+      directBytes: { ...this.#directBytes },
       load: server?.load ?? null,
       ...(server?.workers && { workers: server.workers }),
     };

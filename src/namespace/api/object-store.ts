@@ -11,6 +11,7 @@ import type { KeySpan } from '../../base/data/bucket-layout.js';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { BucketRow, DefaultRetention } from '../../index/schema/bucket-rows.js';
 import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
+import type { DirectDraft, DirectReader } from '../../storage/api/direct.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
@@ -156,7 +157,7 @@ export interface ObjectRange {
 }
 
 /** One version of an object. Replacing or deleting the key does not affect it. The caller must close it. */
-export interface ObjectReader {
+export interface ObjectReader extends DirectReader {
   readonly info: ObjectInfo;
   /** Returns the parts of a multipart object in order, or none. @throws ObjectError ObjectChanged */
   parts(): Promise<readonly ObjectPart[]>;
@@ -171,7 +172,7 @@ export interface ObjectReader {
 }
 
 /** The content of a new object or part. Nothing of it is visible before `put` or `putPart`. The caller must close it in any case. */
-export interface Draft {
+export interface Draft extends DirectDraft {
   readonly size: number;
   /** Appends bytes. They are copied by the time the promise resolves. The caller makes one call at a time. */
   write(data: Uint8Array): Promise<void>;

@@ -1,7 +1,8 @@
 /** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
-import { asOperatingError, isErrno } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import { Semaphore } from '../../base/async/semaphore.js';
+import type { RemoteContent } from '../../storage/api/direct.js';
 import type { Storage, StoredBlob } from '../../storage/api/storage.js';
 import type { BufferPool } from '../../base/data/buffers.js';
 import { readOnlyError } from '../../index/api/index-store.js';
@@ -32,6 +33,13 @@ export class BlobWriter {
     return this.#slots.run(() => this.#store(data, storageClass, streamed));
   }
 
+  /** Has another node write a blob. Resolves with undefined after any failure, which `store` then overcomes or reports. */
+  async storeFrom(content: RemoteContent, storageClass: number): Promise<StoredBlob | undefined> {
+    if (this.#storage.syncBlocked) return undefined;
+    const stored = await this.#storage.storeFrom?.(content, this.#storage.profileOf(storageClass)).catch(ignoreFailure);
+    return stored && this.#expect(stored);
+  }
+
   /** Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers in use. */
   gather(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
     return this.#slots.run(async () => {
@@ -52,7 +60,10 @@ export class BlobWriter {
   async #store(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
     // No row could be committed for the blob, and the packer would strand one with each attempt.
     if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
-    const stored = await this.#stored(data, storageClass, streamed);
+    return this.#expect(await this.#stored(data, storageClass, streamed));
+  }
+
+  #expect(stored: StoredBlob): StoredBlob {
     this.#metadataStore.locations.expect(stored);
     this.#space.stored(stored.location.bytes);
     return stored;

@@ -25,7 +25,8 @@ import {
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { orphanKey, packableKey, parseXattrKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import type { Storage } from '../../storage/api/storage.js';
+import type { RemoteContent } from '../../storage/api/direct.js';
+import type { Storage, StoredBlob } from '../../storage/api/storage.js';
 import type { Activity } from '../api/activity.js';
 import { S_IFREG } from '../api/modes.js';
 import type { Draft, ObjectReader, OwnDraft, Owner } from '../api/object-store.js';
@@ -112,6 +113,22 @@ export class ContentDraft implements OwnDraft {
     await this.#stored();
   }
 
+  async appendFrom(content: RemoteContent): Promise<boolean> {
+    const { writer, writeBack } = this.#options;
+    assert(this.size + content.length <= this.#expectedBytes && this.#buffer === undefined, 'a draft gets the announced bytes in order');
+    await this.#stored();
+    const offset = this.size;
+    this.#storing = this.#attempt(async () => {
+      await writeBack.room(content.length, this.storageClass);
+      const stored = await writer.storeFrom(content, this.storageClass);
+      if (stored === undefined) return;
+      await this.#register(stored, offset, content.length);
+      this.size += content.length;
+    });
+    await this.#stored();
+    return this.size > offset;
+  }
+
   #newBuffer(): Buffer {
     const { storage, buffers } = this.#options;
     if (this.#expectedBytes < storage.smallBytesMax) return Buffer.allocUnsafe(this.#expectedBytes);
@@ -134,7 +151,11 @@ export class ContentDraft implements OwnDraft {
   }
 
   #store(data: Uint8Array, offset: number): Promise<void> {
-    return Promise.resolve(this.#options.activity.during(() => this.#storeBlob(data, offset))).catch((error: unknown) => {
+    return this.#attempt(() => this.#storeBlob(data, offset));
+  }
+
+  #attempt(work: () => Promise<void>): Promise<void> {
+    return Promise.resolve(this.#options.activity.during(work)).catch((error: unknown) => {
       this.#failure = asOperatingError(error);
     });
   }
@@ -145,15 +166,20 @@ export class ContentDraft implements OwnDraft {
   }
 
   async #storeBlob(data: Uint8Array, offset: number): Promise<void> {
-    const { writer, writeBack, metadataStore } = this.#options;
+    const { writer, writeBack } = this.#options;
     await writeBack.room(data.length, this.storageClass);
     const stored = await writer.store(data, this.storageClass, offset + data.length >= OBJECT_DIRECT_BYTES_MIN);
+    await this.#register(stored, offset, data.length);
+  }
+
+  async #register(stored: StoredBlob, offset: number, bytes: number): Promise<void> {
+    const { writer, metadataStore } = this.#options;
     const { blob } = stored.location;
     try {
       await metadataStore.change(async (change) => {
         change.registerBlob(blob);
-        const extent = { kind: 'blob', offset, bytes: data.length, blob, blobOffset: 0 } as const;
-        this.#append(change, await this.#inode(change), [extent], offset + data.length);
+        const extent = { kind: 'blob', offset, bytes, blob, blobOffset: 0 } as const;
+        this.#append(change, await this.#inode(change), [extent], offset + bytes);
       });
     } catch (error) {
       await writer.abandon(stored);

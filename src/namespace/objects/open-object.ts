@@ -13,6 +13,7 @@ import { sliceExtent, type Extent } from '../../index/schema/extent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { decodeObjectParts, objectPartsKey } from '../../index/schema/object-rows.js';
 import { extentRange, freeKey } from '../../index/schema/tables.js';
+import type { BlobSource, PinnedRange } from '../../storage/api/direct.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 import type { Activity } from '../api/activity.js';
@@ -27,8 +28,9 @@ import {
   OBJECT_FULL_PIECES_MAX,
   OBJECT_SMALL_PIECE_BYTES,
 } from '../limits.js';
-import { DirectRange } from '../read/direct-range.js';
+import { DirectRange, type RangeSource } from '../read/direct-range.js';
 import { BlobGone, type Fetched, type Fetcher } from '../read/fetcher.js';
+import { LocatedRange } from '../read/located-range.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
 const PIECE_BYTES = 1 * MiB;
@@ -40,7 +42,7 @@ export interface OpenObjectOptions {
   readonly metadataStore: MetadataStore;
   readonly activeInodes: ActiveInodes;
   readonly activity: Pick<Activity, 'during'>;
-  readonly storage: Pick<Storage, 'read'>;
+  readonly storage: Pick<Storage, 'read' | 'sourceOf'>;
   readonly fetcher: Fetcher;
   readonly pins: Pins;
   /** Counts the full pieces that all readers hold. */
@@ -105,11 +107,33 @@ export class OpenObject implements ObjectReader {
   }
 
   readDirectly(start: number, end: number): ObjectRange {
+    return new DirectRange(this.#rangeSource(), start, end);
+  }
+
+  readonly pinRange = (start: number, end: number): PinnedRange => {
+    const { activity } = this.#options;
+    return new LocatedRange(
+      {
+        ...this.#rangeSource(),
+        sourceOf: async ({ blob }, bytes) => activity.during(() => this.#sourceOf(blob, bytes).catch(ignoreFailure)),
+      },
+      start,
+      end,
+    );
+  };
+
+  async #sourceOf(blob: BlobId, bytes: number): Promise<BlobSource | undefined> {
+    const { metadataStore, storage } = this.#options;
+    const location = await metadataStore.locations.find(blob);
+    return location === undefined || location.loan !== undefined ? undefined : storage.sourceOf?.(location, bytes);
+  }
+
+  #rangeSource(): RangeSource {
     const { pins, activity, fetcher } = this.#options;
     const load = ({ blob, blobOffset }: Extent & { kind: 'blob' }, into: Uint8Array): Promise<void> =>
       fetcher.load(blob, blobOffset, into).catch((error: unknown) => this.#loadQueued(error, blob, blobOffset, into));
     const pin = (extents: Extent[], from: number, to: number): Promise<number> => this.#pin(extents, from, to);
-    return new DirectRange({ pins, pin, load: async (extent, into) => activity.during(() => load(extent, into)) }, start, end);
+    return { pins, pin, load: async (extent, into) => activity.during(() => load(extent, into)) };
   }
 
   /** Adds the extents from `start` on to `extents`, and pins their blobs. Returns the offset up to which the list is complete. */

@@ -2,6 +2,7 @@
 import type { BlobId, DiskNumber, SegmentId } from '../../base/data/ids.js';
 import type { ErrnoName, OperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
+import type { BlobSource, RemoteContent } from './direct.js';
 
 /** A stored blob. `missing` lists the shards that were not written (disk 0 in the location), which make the blob endangered. */
 export interface StoredBlob {
@@ -172,6 +173,10 @@ export interface Storage {
    * @throws OperatingError ENOSPC if too few disks have room; EIO or EROFS if fewer than k shards could be written
    */
   store(data: Uint8Array, streamed?: boolean, profile?: BlobProfile): Promise<StoredBlob>;
+  /** Works like `store`, but another node encodes and writes the shards. If it fails with any of them, the whole call fails. */
+  storeFrom?(content: RemoteContent, profile: BlobProfile): Promise<StoredBlob>;
+  /** Describes a pinned blob to another node, which will read `bytes` of it. Returns undefined if only `read` can do that. */
+  sourceOf?(location: Location, bytes: number): BlobSource | undefined;
   /**
    * Fills `out` with verified bytes from `offset` in the blob's content, reconstructing them if necessary.
    * @throws OperatingError EIO if fewer than k shards are good, or the blob cannot be decoded

@@ -1,6 +1,5 @@
 /** Turns a new blob's content into its stored bytes: it compresses the chunks that shrink, encrypts them, and appends the trailer. */
 import type { Random } from '../../base/async/clock.js';
-import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { allSettled } from '../../base/errors.js';
@@ -19,7 +18,7 @@ const SAVING_MIN = 1 / 32;
 export interface EncoderOptions {
   readonly codec: ChunkCodec;
   readonly buffers: StoredBuffers;
-  readonly keys: PoolKeys | undefined;
+  readonly keys: { derive(purpose: 'blob', salt: Uint8Array): Uint8Array } | undefined;
   readonly random: Random;
   /** See `StorageOptions.mayCompress`. */
   readonly mayCompress: (() => Promise<boolean>) | undefined;
@@ -53,14 +52,21 @@ export class Encoder {
     const { keys, buffers } = this.#options;
     if (keys === undefined && profile.compressionLevel === 0) return write(plain(content));
     return buffers.with(content.length + ENCODING_OVERHEAD_BYTES_MAX, async (work) =>
-      write(await this.#encode(blob, content, profile, work)),
+      write(await this.encode(blob, content, profile, work)),
     );
   }
 
-  async #encode(blob: BlobId, content: Uint8Array, { k, compressionLevel }: BlobProfile, work: Uint8Array): Promise<Encoded> {
+  /** @param givenSalt the salt, if the pool's owner has drawn it */
+  async encode(
+    blob: BlobId,
+    content: Uint8Array,
+    { k, compressionLevel }: Pick<BlobProfile, 'k' | 'compressionLevel'>,
+    work: Uint8Array,
+    givenSalt?: Uint8Array,
+  ): Promise<Encoded> {
     const { codec, keys, random, mayCompress } = this.#options;
     // The salt makes the key unique even if a crash or a copy of the pool repeats the blob's id.
-    const salt = keys ? random.bytes(SALT_BYTES) : NO_BYTES;
+    const salt = keys ? (givenSalt ?? random.bytes(SALT_BYTES)) : NO_BYTES;
     const layoutOf = (bits: number, chunkBytes: number, table: Uint8Array): Layout => {
       const encoding = { contentBytes: content.length, parameters: encodeParameters(salt, chunkBytes, table) };
       return new Layout({ blob, codec: bits | (keys ? ENCRYPTED : 0), encoding });

@@ -39,7 +39,7 @@ const reserveLeft: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, mo
  * Writes the content of the placed records, like `StripeIo.store`, and resolves to those that failed. A rejection ends the write. An
  * implementation that can wait for slow disks may ignore `watch`.
  */
-export type Fill = (records: readonly ShardRecord[], watch: StoreWatch) => Promise<readonly ShardFailure[]>;
+export type Fill = (records: readonly ShardRecord[], watch: StoreWatch, location: Location) => Promise<readonly ShardFailure[]>;
 
 export interface WriteRequest {
   readonly purpose: Purpose;
@@ -306,7 +306,7 @@ export class Writer {
     const location = write.location;
     const records = places.map(({ shard, place }) => shardRecord(poolId, location, shard, place.segment.file));
     for (const landed of places) write.landed.set(landed.shard, landed);
-    for (const { shard, error } of await write.request.fill(records, this.#watch(write, places))) {
+    for (const { shard, error } of await write.request.fill(records, this.#watch(write, places), location)) {
       // Another disk would not help: the bytes are wrong.
       if (error.code === 'EILSEQ')
         throw new OperatingError(

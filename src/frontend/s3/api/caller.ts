@@ -71,6 +71,8 @@ export interface RequestNotes {
   source?: string;
   /** The keys of a DeleteObjects, each with the code of its error if it has one. */
   deletions?: readonly { readonly key: string; readonly version: string | undefined; readonly error: string | undefined }[];
+  /** The content that another node has written to the stores, or read from them. */
+  directBytes?: number;
   /** Why access was denied. The client is not told, because it may reveal a policy or whether a key exists. */
   refusal?: string | undefined;
 }

@@ -1,5 +1,6 @@
 /** What an operation receives and returns. The server has authenticated the request and decoded its target before an operation runs. */
 import type { Client, Identity, RequestNotes, Signature } from './caller.js';
+import type { DirectOffer } from './direct.js';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
@@ -58,6 +59,8 @@ export interface S3Request {
   readonly client: Client;
   readonly notes: RequestNotes;
   readonly body: Body;
+  /** It is set if the node that has received the request can transfer its content. */
+  readonly direct?: DirectOffer | undefined;
 }
 
 export interface S3Response {
@@ -74,6 +77,8 @@ export interface S3Response {
    * sends the headers, so that an early failure gets an error response. A later one closes the connection.
    */
   readonly content?: AsyncGenerator<Uint8Array, void, undefined>;
+  /** Takes the place of `content` if another node sends that. It follows the headers, and resolves with true if all was sent. */
+  readonly transfer?: () => Promise<boolean>;
   /** The content has no length, and ends with the connection. It yields an empty piece now and then, so that the server can end it. */
   readonly isEndless?: boolean | undefined;
   /** The server calls this once when the response has ended, with any outcome. */

@@ -53,7 +53,9 @@ export interface S3ServerOptions {
   readonly shared?: SharedServing | undefined;
 }
 
-export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls' | 'partition'>;
+export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls'> & {
+  readonly partition?: Pick<PartitionServing, 'socket' | 'url'> | undefined;
+};
 
 const hostAndPort = (host: string, port: number): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 

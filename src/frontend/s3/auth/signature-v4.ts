@@ -19,6 +19,7 @@ import {
   withoutToken,
 } from './credentials.js';
 import type { Keyring } from './keyring.js';
+import type { ChunkSigning } from '../api/direct.js';
 
 export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 /** The parameters of a presigned URL's signature. */
@@ -51,6 +52,11 @@ export class ChunkSignatures {
     private readonly timeAndScope: string,
     private previous: string,
   ) {}
+
+  /** The arguments with which another process continues. */
+  get state(): ChunkSigning {
+    return [this.key, this.timeAndScope, this.previous];
+  }
 
   verifyChunk(chunkSha256: string, signature: string): boolean {
     return this.#verify('PAYLOAD', `${EMPTY_SHA256}\n${chunkSha256}`, signature);

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import { SEAL_BYTES } from '../../../base/crypto/sealed.js';
 import { OperatingError } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
-import type { Draft, ObjectPart, ObjectReader } from '../../../namespace/api/object-store.js';
+import type { Draft, ObjectInfo, ObjectPart, ObjectReader } from '../../../namespace/api/object-store.js';
 import type { CustomerKey } from './customer-key.js';
 
 /** A ranged read decrypts less than two of these in vain. */
@@ -17,6 +17,7 @@ const ENTRY_BYTES = 8;
 /** The part number of an object that was not uploaded in parts. */
 export const WHOLE_OBJECT = 0;
 
+type SealedReader = Pick<ObjectReader, 'read'> & { readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> };
 type PartSize = Pick<ObjectPart, 'number' | 'size'>;
 
 export const sealedSize = (bytes: number): number => bytes + SEAL_BYTES * Math.ceil(bytes / CHUNK_BYTES);
@@ -73,7 +74,7 @@ function damaged(what: string): OperatingError {
 }
 
 /** Yields a range in pieces of `bytes`. Only the last may be shorter. */
-async function* piecesOf(reader: ObjectReader, start: number, end: number, bytes: number): AsyncGenerator<Uint8Array, void, undefined> {
+async function* piecesOf(reader: SealedReader, start: number, end: number, bytes: number): AsyncGenerator<Uint8Array, void, undefined> {
   const buffer = Buffer.allocUnsafe(Math.min(bytes, end - start));
   let filled = 0;
   for await (const data of reader.read(start, end))
@@ -91,7 +92,7 @@ async function* piecesOf(reader: ObjectReader, start: number, end: number, bytes
 }
 
 /** A completion need not have the key, so the table is checked against the index, and its entries through the chunks' contexts. */
-async function readParts(reader: ObjectReader, storedBytes: number): Promise<PartSize[]> {
+async function readParts(reader: SealedReader, storedBytes: number): Promise<PartSize[]> {
   const { etag, size } = reader.info;
   const tableBytes = Number(etag.split('-')[1] ?? 0) * ENTRY_BYTES;
   if (tableBytes > storedBytes) throw damaged('the table of parts');
@@ -107,7 +108,12 @@ async function readParts(reader: ObjectReader, storedBytes: number): Promise<Par
   return parts;
 }
 
-async function* decrypt(reader: ObjectReader, key: CustomerKey, start: number, end: number): AsyncGenerator<Uint8Array, void, undefined> {
+export async function* decrypt(
+  reader: SealedReader,
+  key: CustomerKey,
+  start: number,
+  end: number,
+): AsyncGenerator<Uint8Array, void, undefined> {
   let [partStart, storedStart] = [0, 0];
   for (const { number, size } of await readParts(reader, reader.info.customerKey?.storedBytes ?? 0)) {
     const [from, to] = [Math.max(start - partStart, 0), Math.min(end - partStart, size)];

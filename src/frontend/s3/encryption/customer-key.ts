@@ -16,9 +16,16 @@ const CHECKSUM_CONTEXT = Buffer.from('checksum');
 /** In a composite checksum, a hyphen and the number of parts follow the digest. */
 const DIGEST = /^[^-]+/;
 
+/** The arguments of `CustomerKey.open`, with which another process gets the same key. */
+export interface KeySource {
+  readonly clientKey: Uint8Array;
+  readonly check: string;
+}
+
 export class CustomerKey {
   /** The salt and the check value, in hexadecimal. */
   readonly check: string;
+  readonly #clientKey: Uint8Array;
   readonly #contentKey: Buffer;
   readonly #etagKey: Buffer;
   readonly #random: Random;
@@ -27,6 +34,7 @@ export class CustomerKey {
     const derived = Buffer.from(hkdfSync('sha256', clientKey, salt, 'ostraka sse-c', 2 * KEY_BYTES + CHECK_BYTES));
     this.#contentKey = derived.subarray(0, KEY_BYTES);
     this.#etagKey = derived.subarray(KEY_BYTES, 2 * KEY_BYTES);
+    this.#clientKey = clientKey;
     this.#random = random;
     this.check = Buffer.concat([salt, derived.subarray(2 * KEY_BYTES)]).toString('hex');
   }
@@ -51,6 +59,10 @@ export class CustomerKey {
     const [found, stored] = [Buffer.from(key.check), Buffer.from(check)];
     if (found.length === stored.length && timingSafeEqual(found, stored)) return key;
     throw new S3Error('InvalidRequest', 'The customer key is not the one with which the object or upload was encrypted.');
+  }
+
+  get source(): KeySource {
+    return { clientKey: this.#clientKey, check: this.check };
   }
 
   seal(data: Uint8Array, context: Uint8Array): Buffer {

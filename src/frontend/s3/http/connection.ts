@@ -147,6 +147,16 @@ export class Connection {
     this.wake();
   }
 
+  /** Passes all further input to `receive` in place of the parser, and ends the connection with the current response. */
+  divertInput(receive: (data: Buffer) => void): void {
+    this.inputIgnored = this.ending = true;
+    this.socket
+      .removeAllListeners('data')
+      .on('data', receive)
+      .on('end', () => this.close());
+    if (this.socket.readableEnded) this.close();
+  }
+
   /** Serves a request after the earlier ones of this connection. */
   serve(request: IncomingMessage | undefined, work: () => Promise<void>): Promise<void> {
     this.#newest = request;

@@ -3,11 +3,13 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { randomIdText } from '../../../base/data/ids.js';
 import { ignoreFailure, isErrno } from '../../../base/errors.js';
+import { DIRECT_VERSION, type Tunnel } from '../api/direct.js';
 import type { Handler, S3Response, S3Request } from '../api/exchange.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
+import { framingOf } from '../body/claims.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { corsHeaders, preflight } from '../cors/rules.js';
 import { isFormUpload, postObject } from '../forms/post-object.js';
@@ -27,6 +29,7 @@ import { Outgoing, errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
 import { siteRequest } from './site-request.js';
+import { ConnectionTunnel } from './tunnel.js';
 
 /** A request as the listener has accepted it. */
 export interface Arrival {
@@ -131,7 +134,8 @@ export class Dispatcher {
         answer = preflight(bucket, headers);
       } else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers));
-        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id }, signed);
+        const tunnel = envelope?.direct === DIRECT_VERSION ? new ConnectionTunnel(connection, incoming, outgoing) : undefined;
+        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id, tunnel }, signed);
         record.error = answer.headers?.[ERROR_CODE]?.toString();
       }
       if (partition !== undefined) await confirm();
@@ -182,7 +186,7 @@ export class Dispatcher {
     request: SignedRequest,
     incoming: Incoming,
     ticket: Ticket,
-    { client, notes, id }: Pick<S3Request, 'client' | 'notes'> & { readonly id: string },
+    { client, notes, id, tunnel }: Pick<S3Request, 'client' | 'notes'> & { readonly id: string; readonly tunnel: Tunnel | undefined },
     signed: ((keyId: string) => void) | undefined,
   ): Promise<S3Response> {
     const { method, target } = request;
@@ -213,7 +217,8 @@ export class Dispatcher {
     notes.identity = identity;
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
     const { repeats } = request.target;
-    return handler({ method, bucket, key, query, repeats, headers, bucketUrl, identity, signature, client, notes, body });
+    const direct = tunnel && { tunnel, signing: framingOf(headers).signed ? chunks?.state : undefined };
+    return handler({ method, bucket, key, query, repeats, headers, bucketUrl, identity, signature, client, notes, body, direct });
   }
 
   /** The query is never logged, since it may hold a signature. */

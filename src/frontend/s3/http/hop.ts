@@ -22,6 +22,8 @@ export const HOP_HEADERS = {
   resend: 'x-ostraka-resend',
   /** The server could not confirm its leadership. The request may have been executed. */
   unconfirmed: 'x-ostraka-unconfirmed',
+  /** In an interim response, the number of bytes for the transfer worker that follow. In a final one, that worker sends the content. */
+  direct: 'x-ostraka-direct',
 } as const;
 
 const envelopeSchema = v.object({
@@ -34,6 +36,8 @@ const envelopeSchema = v.object({
   website: v.optional(v.string()),
   /** The router sends the body only after `100 Continue`. */
   waits: v.boolean(),
+  /** The router offers a direct transfer with this version of the protocol. */
+  direct: v.optional(v.number()),
 });
 
 export type Envelope = v.InferOutput<typeof envelopeSchema>;
@@ -57,6 +61,8 @@ export const FAREWELL = `HTTP/1.1 503 Service Unavailable\r\n${HOP_HEADERS.resen
 
 /** Tells the router, ahead of a long body, that the client has a valid signature. */
 export const signerNotice = (keyId: string): string => `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.signer}: ${keyId}\r\n\r\n`;
+
+export const tunnelHead = (bytes: number): string => `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.direct}: ${bytes}\r\n\r\n`;
 
 export function unavailable(reason: string, cause: unknown): S3Error {
   return new S3Error('ServiceUnavailable', `The cluster cannot serve the request now: ${reason}.`, { cause });

@@ -92,6 +92,11 @@ export class Incoming implements Source {
     this.connection.wake();
   }
 
+  /** Notes that the body will not arrive here, because another process receives it. */
+  handOver(): void {
+    this.#ended = true;
+  }
+
   free(chunk: Buffer): void {
     freeChunk(chunk);
   }

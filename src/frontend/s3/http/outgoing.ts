@@ -7,6 +7,7 @@ import type { S3Error } from '../protocol/errors.js';
 import { STALL_MS, WRITE_SLICE_BYTES } from '../protocol/limits.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
 import type { Connection } from './connection.js';
+import { HOP_HEADERS } from './hop.js';
 import type { Incoming } from './incoming.js';
 import type { Ticket } from './ticket.js';
 
@@ -44,8 +45,9 @@ export class Outgoing {
 
   /** Returns when the response is sent or the connection is closed. @throws what `answer.content` throws */
   async send(answer: S3Response): Promise<void> {
-    const { content, xml } = answer;
+    const { content, xml, transfer } = answer;
     this.connection.allow(STALL_MS);
+    if (transfer !== undefined) return this.#delegate(answer, transfer);
     if (content !== undefined && this.response.req.method !== 'HEAD') {
       await (answer.isEndless === true ? this.#sendEndless(answer, content) : this.#sendContent(answer, content));
       return;
@@ -53,6 +55,15 @@ export class Outgoing {
     const data = xml === undefined ? undefined : Buffer.from(xml);
     this.#writeHead(answer, data?.length);
     await this.#finish(this.response.req.method === 'HEAD' ? undefined : data);
+  }
+
+  async #delegate(answer: S3Response, transfer: () => Promise<boolean>): Promise<void> {
+    this.addHeaders({ [HOP_HEADERS.direct]: 0 });
+    this.#writeHead(answer, undefined);
+    // Unlike `flushHeaders`, this sends one byte for each character.
+    await this.#complete(0, (done) => this.response.write(Buffer.alloc(0), done));
+    this.complete = await transfer();
+    this.connection.close();
   }
 
   async #sendContent(answer: S3Response, content: NonNullable<S3Response['content']>): Promise<void> {

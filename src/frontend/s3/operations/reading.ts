@@ -8,6 +8,7 @@ import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type
 import { httpTime, quoted } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
 import { STORAGE_CLASS } from '../calls/storage-class.js';
+import { sendDirectly, type StoredObject } from '../direct/delegation.js';
 import { decrypting } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
 import { clientKeyOf } from '../encryption/headers.js';
@@ -35,7 +36,7 @@ export async function withObject(
   call: ReadingCall,
   name: ObjectName,
   recheck: Recheck | undefined,
-  use: (reader: ObjectReader) => Promise<S3Response>,
+  use: (reader: ObjectReader, stored: StoredObject) => Promise<S3Response>,
   keyHeaders?: string,
 ): Promise<S3Response> {
   for (let attempt = 1; ; attempt++) {
@@ -45,7 +46,7 @@ export async function withObject(
     try {
       recheck?.(reader.info);
       const key = CustomerKey.open(clientKeyOf(call.request, keyHeaders), reader.info.customerKey?.check, call.random);
-      return (response = await use(key === undefined ? reader : decrypting(reader, key)));
+      return (response = await use(key === undefined ? reader : decrypting(reader, key), { reader, key }));
     } catch (error) {
       if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) throw error;
     } finally {
@@ -130,7 +131,12 @@ async function startContent(reader: ObjectReader, { start, end }: ByteRange): Pr
 }
 
 /** Answers a GET or HEAD of an open object. */
-export async function answerRead(call: BucketCall, reader: ObjectReader, wantsChecksum = false): Promise<S3Response> {
+export async function answerRead(
+  call: BucketCall,
+  reader: ObjectReader,
+  wantsChecksum = false,
+  stored?: StoredObject,
+): Promise<S3Response> {
   const { request } = call;
   const { info } = reader;
   if (checkRead(request.headers, info) !== undefined) return notModified(call, info);
@@ -147,13 +153,15 @@ export async function answerRead(call: BucketCall, reader: ObjectReader, wantsCh
   if (partsCount !== undefined) headers['x-amz-mp-parts-count'] = partsCount;
   if (wantsChecksum) Object.assign(headers, checksumHeaders(checksum));
   const status = isPartial ? 206 : 200;
-  return request.method === 'HEAD' ? { status, headers } : { status, headers, ...(await startContent(reader, { start, end })) };
+  if (request.method === 'HEAD') return { status, headers };
+  const direct = stored && sendDirectly(call, stored, start, end);
+  return { status, headers, ...(direct ?? (await startContent(reader, { start, end }))) };
 }
 
 /** Answers GET and HEAD. */
 export function getObject(call: BucketCall): Promise<S3Response> {
   const wantsChecksum = choiceOf(call.request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
-  return withObject(call, objectNameOf(call), call.recheck, (reader) => answerRead(call, reader, wantsChecksum));
+  return withObject(call, objectNameOf(call), call.recheck, (reader, stored) => answerRead(call, reader, wantsChecksum, stored));
 }
 
 function partsXml({ headers }: S3Request, { checksum }: ObjectInfo, parts: readonly ObjectPart[]): string {

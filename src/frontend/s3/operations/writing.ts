@@ -7,6 +7,7 @@ import type { BucketCall } from '../calls/call.js';
 import { quoted } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
 import { wantedClass } from '../calls/storage-class.js';
+import { receiveDirectly } from '../direct/delegation.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
@@ -77,6 +78,8 @@ export async function withBody<T>(
   checkSize(body.bytes ?? 0);
   const draft = await draftFor(call, destination, body.bytes);
   try {
+    const received = receiveDirectly(call, draft, destination);
+    if (received !== undefined) return await publish(draft, await received);
     const encrypter = key && new Encrypter(draft, key, part);
     let bytes = 0;
     const digests = await body.receive(async (data) => {

@@ -76,6 +76,8 @@ export const IDLE_MS = 120_000;
 export const TRANSFER_BYTES_PER_SECOND_MIN = 480;
 /** The time by which a client may fall behind that rate. */
 export const STALL_MS = 120_000;
+/** A transfer worker that is silent for this long loses its leases and pins. Its node would have replaced it by then. */
+export const TUNNEL_SILENCE_MS = 30_000;
 /** The time for which the server discards a refused body. Closing at once would reset the connection before the client reads the error. */
 export const DISCARD_MS = 30_000;
 /** The time that requests in progress get when the server closes. */

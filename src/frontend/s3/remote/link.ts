@@ -4,6 +4,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import type { Counts } from '../../../base/data/counts.js';
 import { DraftBuffers } from '../../../namespace/objects/draft-buffers.js';
+import type { BlobSender } from '../../../storage/api/direct.js';
 import type { Channel } from './channel.js';
 import {
   DIRECT_OBJECT_BLOBS_MIN,
@@ -40,6 +41,8 @@ export interface PieceSupply {
 export class Link {
   readonly channel: LinkOptions['channel'];
   readonly blobs: DraftBuffers;
+  /** For each draft, the blob that another node is storing. */
+  readonly senders = new Map<Handle, BlobSender>();
   readonly small: BufferPool;
   /** A small content is at most one blob. */
   readonly smallBytesMax: number;

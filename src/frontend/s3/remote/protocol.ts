@@ -1,6 +1,7 @@
 /** The calls that make up the object store of a worker. README.md explains them. */
 import type * as store from '../../../namespace/api/object-store.js';
 import type { BucketRules, Cause, EventRow, ReplicationStatus } from '../../../namespace/api/outbox.js';
+import type { BlobPlaces, BlobRecipe, EncodedFields, Span } from '../../../storage/api/direct.js';
 import type { BucketSummary } from '../api/partition.js';
 import type { ServedOutbox, Terms } from '../api/store.js';
 import type { SettingsChange } from './settings.js';
@@ -35,6 +36,8 @@ export interface Opened {
   readonly info: store.ObjectInfo;
   /** `none`: the owner has closed the object. `content`: it has copied all content to the given place before that. */
   readonly left: 'handle' | 'content' | 'none';
+  /** Whether the reader has `pinRange`. */
+  readonly canPin: boolean;
 }
 
 /** The arguments of a method of the store that follow its bucket. */
@@ -63,9 +66,15 @@ export interface StoreCalls {
   beginRange: (reader: Handle, range: Handle, start: number, end: number, isDirect?: boolean) => void;
   /** Fills a place with the next bytes of a range. */
   read: (range: Handle, into: Place) => Promise<void>;
+  /** See `PinnedRange`. */
+  pinRange: (reader: Handle, range: Handle, start: number, end: number) => void;
+  nextSpan: (range: Handle, bytesMax: number) => Promise<Span>;
+  readSpan: (range: Handle, offset: number, into: Place) => Promise<void>;
 
   draft: (draft: Handle, wanted: NewDraft) => Promise<void>;
   append: (draft: Handle, data: Place) => Promise<void>;
+  /** The owner reaches the content through `encodeBlob` and `writeBlob`. */
+  appendFrom: (draft: Handle, bytes: number) => Promise<boolean>;
   share: (draft: Handle, reader: Handle, start: number, end: number) => Promise<void>;
   /** This call and `putPart` close the draft. */
   put: (bucket: BucketName, key: string, content: Content, options: WithTerms<store.PutOptions>) => Promise<store.ObjectSummary>;
@@ -129,8 +138,10 @@ export interface StoreCalls {
   otherBucket: (name: string) => Promise<store.Bucket | undefined>;
 }
 
-/** What the owner tells a worker. */
+/** What the owner tells or asks a worker. */
 export interface StoreNotices {
   settings: (change: SettingsChange) => void;
   event: (listener: Handle, event: EventRow) => void;
+  encodeBlob: (draft: Handle, recipe: BlobRecipe) => Promise<EncodedFields>;
+  writeBlob: (draft: Handle, places: BlobPlaces) => Promise<readonly number[]>;
 }

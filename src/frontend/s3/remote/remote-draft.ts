@@ -6,6 +6,7 @@ import type { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../../base/errors.js';
 import type { Draft, ObjectReader } from '../../../namespace/api/object-store.js';
+import type { RemoteContent } from '../../../storage/api/direct.js';
 import type { Link } from './link.js';
 import type { Content, Handle, NewDraft } from './protocol.js';
 import { RemoteReader } from './remote-reader.js';
@@ -48,6 +49,15 @@ export class RemoteDraft implements Draft {
       this.size += bytes;
       if (this.#isLarge && this.#filled === buffer.length) await this.#store(buffer);
     }
+  }
+
+  async appendFrom(content: RemoteContent): Promise<boolean> {
+    assert(!this.#isLarge, 'written bytes do not precede those of another node');
+    const [{ senders, channel }, handle] = [this.link, this.#handle];
+    senders.set(handle, content);
+    const isStored = await channel.call('appendFrom', handle, content.length).finally(() => senders.delete(handle));
+    if (isStored) this.size += content.length;
+    return isStored;
   }
 
   async share(source: ObjectReader, start: number, end: number): Promise<void> {

@@ -3,6 +3,7 @@ import type { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { ObjectInfo, ObjectPart, ObjectReader } from '../../../namespace/api/object-store.js';
+import type { PinnedRange } from '../../../storage/api/direct.js';
 import { PIECE_BYTES } from './limits.js';
 import type { Link } from './link.js';
 import type { Handle } from './protocol.js';
@@ -13,7 +14,32 @@ interface Piece {
   readonly filled: Promise<void>;
 }
 
+function pinRange(link: Link, reader: Handle, start: number, end: number): PinnedRange {
+  const [{ channel }, range] = [link, link.newHandle()];
+  channel.notify('pinRange', reader, range, start, end);
+  return {
+    next: (bytesMax) => channel.call('nextSpan', range, bytesMax),
+    read: async (offset, target) => {
+      const supply = link.piecesFor(target.length, Infinity);
+      const buffer = must(supply.take(target.length, 0), 'the first piece is never refused');
+      try {
+        for (let at = 0; at < target.length; at += buffer.length) {
+          const bytes = Math.min(buffer.length, target.length - at);
+          await channel.call('readSpan', range, offset + at, link.placeOf(buffer, bytes));
+          buffer.copy(target, at, 0, bytes);
+        }
+      } finally {
+        supply.give(buffer);
+        supply.close();
+      }
+    },
+    close: async () => channel.notify('release', range),
+  };
+}
+
 export class RemoteReader implements ObjectReader {
+  readonly pinRange: ObjectReader['pinRange'];
+
   /**
    * @param handle undefined if the owner has closed the object already, which then has no parts
    * @param content a small buffer that holds all of the object
@@ -23,7 +49,10 @@ export class RemoteReader implements ObjectReader {
     readonly info: ObjectInfo,
     public handle: Handle | undefined,
     private content: Buffer | undefined,
-  ) {}
+    canPin: boolean,
+  ) {
+    if (canPin && handle !== undefined) this.pinRange = (start, end) => pinRange(link, handle, start, end);
+  }
 
   async parts(): Promise<readonly ObjectPart[]> {
     return this.handle === undefined ? [] : this.link.channel.call('partsOfObject', this.handle);

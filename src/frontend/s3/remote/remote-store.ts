@@ -1,5 +1,5 @@
 /** The object store of a worker. It answers from its copy of the settings what the pool's own store answers from memory. */
-import { assert } from '../../../base/assert.js';
+import { assert, must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import type * as api from '../../../namespace/api/object-store.js';
 import type { Cause, EventRow } from '../../../namespace/api/outbox.js';
@@ -64,6 +64,8 @@ export class RemoteStore implements ServedStore {
     channel.serve<StoreNotices>({
       settings: (change) => settings.apply(change),
       event: (handle, event) => this.#listeners.get(handle)?.(event),
+      encodeBlob: (draft, recipe) => must(this.#link.senders.get(draft), 'a blob was offered').encode(recipe),
+      writeBlob: (draft, places) => must(this.#link.senders.get(draft), 'a blob was offered').write(places),
     });
     this.buckets = {
       get: (name) => settings.buckets.get(name),
@@ -177,7 +179,7 @@ export class RemoteStore implements ServedStore {
       const wanted = buffer === undefined ? (purpose === 'describe' ? 'info' : 'handle') : link.placeOf(buffer, buffer.length);
       const opened = await this.#channel.call('open', bucket, key, version, handle, wanted);
       if (opened?.left === 'content') content = buffer;
-      return opened && new RemoteReader(link, opened.info, opened.left === 'handle' ? handle : undefined, content);
+      return opened && new RemoteReader(link, opened.info, opened.left === 'handle' ? handle : undefined, content, opened.canPin);
     } finally {
       if (buffer !== undefined && content === undefined) link.small.give(buffer);
     }

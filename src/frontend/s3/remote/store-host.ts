@@ -7,6 +7,7 @@ import type { Cancel } from '../../../base/async/clock.js';
 import { crashOnBug, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import type * as api from '../../../namespace/api/object-store.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
+import type { PinnedRange } from '../../../storage/api/direct.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import type { Conditional } from '../api/store.js';
 import { conditionOf } from '../calls/condition.js';
@@ -31,7 +32,7 @@ import { bytesAt, type Place, type Slabs } from './shared-memory.js';
 export interface StoreHostOptions {
   readonly store: api.ObjectStore;
   readonly others?: OtherPartitions | undefined;
-  readonly channel: Pick<Channel<StoreNotices>, 'serve' | 'notify' | 'sendSoon' | 'beforeSending' | 'close'>;
+  readonly channel: Pick<Channel<StoreNotices>, 'serve' | 'call' | 'notify' | 'sendSoon' | 'beforeSending' | 'close'>;
   readonly slabs: Slabs;
   /** Returns the generation of the settings, which the caller raises at each change before it calls `settingsChanged`. */
   readonly generation: () => number;
@@ -39,6 +40,7 @@ export interface StoreHostOptions {
 
 type ContentCall =
   'open' | 'partsOfObject' | 'beginRange' | 'read' | 'draft' | 'append' | 'share' | 'put' | 'putPart' | 'listen' | 'release';
+type DirectCall = 'appendFrom' | 'pinRange' | 'nextSpan' | 'readSpan';
 
 interface HostedDraft {
   readonly draft: api.OwnDraft;
@@ -74,6 +76,7 @@ export class StoreHost {
   readonly #drafts = new Map<Handle, HostedDraft>();
   readonly #readers = new Map<Handle, api.ObjectReader>();
   readonly #ranges = new Map<Handle, api.ObjectRange>();
+  readonly #pinned = new Map<Handle, PinnedRange>();
   readonly #listeners = new Map<Handle, Cancel>();
   /** The readers of other partitions. Each holds a slot, for which a running `open` may wait. */
   readonly #foreign = new WeakSet<api.ObjectReader>();
@@ -85,14 +88,14 @@ export class StoreHost {
   constructor(options: StoreHostOptions) {
     const { channel, store } = (this.#options = options);
     this.#feed = new SettingsFeed(store);
-    channel.serve<StoreCalls>({ ...this.#contentCalls(), ...this.#plainCalls() });
+    channel.serve<StoreCalls>({ ...this.#contentCalls(), ...this.#directCalls(), ...this.#plainCalls() });
     channel.beforeSending = () => this.#sendSettings();
     channel.sendSoon();
   }
 
   /** What the worker has open. */
   get handles(): number {
-    return this.#drafts.size + this.#readers.size + this.#ranges.size + this.#listeners.size;
+    return this.#drafts.size + this.#readers.size + this.#ranges.size + this.#pinned.size + this.#listeners.size;
   }
 
   settingsChanged(): void {
@@ -106,7 +109,7 @@ export class StoreHost {
     const ended = this.#options.channel.close();
     for (const [handle, reader] of this.#readers) if (this.#foreign.has(reader)) await this.#release(handle);
     await ended;
-    for (const open of [this.#listeners, this.#ranges, this.#drafts, this.#readers])
+    for (const open of [this.#listeners, this.#ranges, this.#pinned, this.#drafts, this.#readers])
       for (const handle of open.keys()) await this.#release(handle);
   }
 
@@ -133,9 +136,9 @@ export class StoreHost {
   }
 
   async #release(handle: Handle): Promise<void> {
-    const open = this.#drafts.get(handle)?.draft ?? this.#readers.get(handle) ?? this.#ranges.get(handle);
+    const open = this.#drafts.get(handle)?.draft ?? this.#readers.get(handle) ?? this.#ranges.get(handle) ?? this.#pinned.get(handle);
     this.#listeners.get(handle)?.();
-    for (const table of [this.#drafts, this.#readers, this.#ranges, this.#listeners]) table.delete(handle);
+    for (const table of [this.#drafts, this.#readers, this.#ranges, this.#pinned, this.#listeners]) table.delete(handle);
     await open?.close().catch(ignoreFailure);
   }
 
@@ -188,7 +191,7 @@ export class StoreHost {
       }
     if (left === 'handle' && !this.#isClosing) this.#readers.set(handle, reader);
     else await reader.close();
-    return { info, left };
+    return { info, left, canPin: left === 'handle' && reader.pinRange !== undefined };
   }
 
   /** The calls that use handles or shared memory. */
@@ -226,7 +229,33 @@ export class StoreHost {
     };
   }
 
-  #plainCalls(): Omit<StoreCalls, ContentCall> {
+  /** The calls for content that another node transfers. */
+  #directCalls(): Pick<StoreCalls, DirectCall> {
+    const { slabs, channel } = this.#options;
+    const pinned = (range: Handle): PinnedRange => this.#pinned.get(range) ?? misused('read a range that is not open');
+    return {
+      appendFrom: async (handle, length) => {
+        const { draft, bytesMax } = this.#draft(handle);
+        if (!Number.isInteger(length) || length <= 0 || draft.size + length > bytesMax)
+          misused('offered content that does not fit its draft');
+        const stored = draft.appendFrom?.({
+          length,
+          encode: (recipe) => channel.call('encodeBlob', handle, recipe),
+          write: (places) => channel.call('writeBlob', handle, places),
+        });
+        return stored ?? false;
+      },
+      pinRange: (reader, range, start, end) =>
+        void this.#pinned.set(
+          range,
+          this.#reader(reader, start, end).pinRange?.(start, end) ?? misused('pinned an object of another pool'),
+        ),
+      nextSpan: (range, bytesMax) => pinned(range).next(bytesMax),
+      readSpan: (range, offset, into) => pinned(range).read(offset, bytesAt(slabs, into)),
+    };
+  }
+
+  #plainCalls(): Omit<StoreCalls, ContentCall | DirectCall> {
     const { store, others } = this.#options;
     const { buckets, uploads, versions, outbox } = store;
     return {

@@ -1,0 +1,134 @@
+/** Runs the transfer workers of a node. One starts when all others are busy, so a node without large requests has none. */
+import { connect, type Socket } from 'node:net';
+import type { Clock } from '../../base/async/clock.js';
+import { closeDescriptor } from '../../base/async/descriptors.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
+import { channelOver } from '../../frontend/s3/direct/protocol.js';
+import { SILENCE_CHECK_MS, SILENT_CHECKS_MAX } from '../../frontend/s3/workers/limits.js';
+import { openListener } from '../../frontend/s3/workers/listening-socket.js';
+import type { LaunchedWorker } from '../../frontend/s3/workers/worker-process.js';
+import type { Transfers, TransferSockets } from './direct-link.js';
+import { TRANSFER_PAUSE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
+
+/** What a transfer worker tells its node. */
+export interface NodeCalls {
+  log: Log;
+  alive: () => void;
+}
+
+export interface TransferWorkersOptions {
+  readonly workersMax: number;
+  /** Returns true if this node leads the partition, so that its bytes are here anyway. */
+  readonly leads: (partition: number) => boolean;
+  readonly socketOf: (worker: number) => string;
+  /** Starts a process that accepts from this listening socket. */
+  readonly launch: (listener: number) => Promise<LaunchedWorker>;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+interface Worker {
+  readonly process: Promise<LaunchedWorker>;
+  transfers: number;
+}
+
+/** Opens the two connections of a transfer. An error closes them. */
+export function connectTransfer(path: string, id: number, skipBytes: number): TransferSockets {
+  const open = (kind: keyof TransferSockets): Socket => {
+    const socket = connect(path);
+    socket.on('error', () => socket.destroy()).write(`${DIRECT_VERSION} ${id} ${skipBytes} ${kind}\n`);
+    return socket;
+  };
+  const [control, body] = [open('control'), open('body')];
+  // The worker would wait for the other connection for ever.
+  for (const socket of [control, body])
+    socket.on('error', ({ syscall }: NodeJS.ErrnoException) => {
+      if (syscall === 'connect') for (const each of [control, body]) each.destroy();
+    });
+  return { control, body };
+}
+
+export class TransferWorkers implements Transfers {
+  readonly #workers = new Map<number, Worker>();
+  #transfers = 0;
+  #lastId = 0;
+  /** It is infinite after `close`. */
+  #pausedUntilMs = -Infinity;
+
+  constructor(private readonly options: TransferWorkersOptions) {}
+
+  offers(partition: number): boolean {
+    return !this.options.leads(partition) && this.#hasRoom;
+  }
+
+  async open(skipBytes: number): Promise<TransferSockets> {
+    if (!this.#hasRoom) refuse('EAGAIN', 'no transfer worker is available');
+    const loads = Array.from({ length: this.options.workersMax }, (_, number) => this.#workers.get(number)?.transfers ?? 0);
+    const number = loads.indexOf(Math.min(...loads));
+    const worker = this.#workers.get(number) ?? { process: this.#start(number), transfers: 0 };
+    this.#workers.set(number, worker);
+    const count = (change: number): void => {
+      worker.transfers += change;
+      this.#transfers += change;
+    };
+    count(1);
+    try {
+      await worker.process;
+    } catch (error) {
+      count(-1);
+      throw error;
+    }
+    const sockets = connectTransfer(this.options.socketOf(number), ++this.#lastId, skipBytes);
+    sockets.control.on('close', () => count(-1));
+    return sockets;
+  }
+
+  async close(): Promise<void> {
+    this.#pausedUntilMs = Infinity;
+    for (const { process } of this.#workers.values()) {
+      const child = await process.catch(ignoreFailure);
+      child?.kill();
+      await child?.exited;
+    }
+  }
+
+  get #hasRoom(): boolean {
+    const { clock, workersMax } = this.options;
+    return clock.monotonicMs() >= this.#pausedUntilMs && this.#transfers < workersMax * TRANSFERS_PER_WORKER_MAX;
+  }
+
+  /** Connections wait in the kernel until the worker has loaded its code. Only it keeps the socket, so they fail if it ends. */
+  async #start(number: number): Promise<LaunchedWorker> {
+    const { socketOf, launch, clock, log } = this.options;
+    try {
+      const listener = await openListener({ host: '', port: 0, partition: { socket: socketOf(number), url: '' } });
+      const child = await launch(listener).finally(() => closeDescriptor(listener));
+      let checksLeft = SILENT_CHECKS_MAX;
+      child.socket.on('error', () => child.kill());
+      channelOver(child.socket, clock).serve<NodeCalls>({ log, alive: () => void (checksLeft = SILENT_CHECKS_MAX) });
+      const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
+        if (checksLeft-- === 0) child.kill();
+      });
+      void child.exited.then((cause) => {
+        stopWatching();
+        this.#lost(number, checksLeft < 0 ? 'it did not respond' : cause);
+      });
+      return child;
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      this.#lost(number, error.message);
+      throw error;
+    }
+  }
+
+  #lost(number: number, cause: string): void {
+    const { clock, log } = this.options;
+    this.#workers.delete(number);
+    if (this.#pausedUntilMs === Infinity) return;
+    this.#pausedUntilMs = clock.monotonicMs() + TRANSFER_PAUSE_MS;
+    log('error', `a transfer worker has failed (${cause}): large requests pass through the leaders for ${TRANSFER_PAUSE_MS / 1000} s`);
+  }
+}
