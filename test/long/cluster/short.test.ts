@@ -6,7 +6,9 @@ import { Trial } from '../../support/cluster/rig/faults.js';
 
 t.test('a cluster survives a killed and a stopped leader', { skip: lacksOwnNetwork || lacksEtcd() }, async (t) => {
   const trial = await Trial.start(t);
+  await trial.directTransfers();
   await trial.killLeader();
   t.same(await trial.pauseLeader(), { answered: [], changed: [], freed: [] }, 'the old leader does nothing');
+  await trial.directTransfers();
   await trial.verify();
 });

@@ -143,6 +143,7 @@ export class Trial {
 
   /** Causes every kind of fault, one after the other. The last host is lost after the first has been replaced. */
   async sufferAll(): Promise<void> {
+    await this.directTransfers();
     await this.killLeader();
     const { host } = await this.rig.leader();
     await this.destroy(host);
@@ -152,8 +153,21 @@ export class Trial {
     this.t.same(await this.pauseLeader(), { answered: [], changed: [], freed: [] }, 'the old leader does nothing');
     await this.cutOffLeader(true);
     await this.cutOffLeader(false);
+    await this.directTransfers();
     await this.checkShards();
     await this.destroy(this.rig.others(replacement)[0] as Host);
+    await this.directTransfers();
+  }
+
+  /** Waits until further writes and reads of the load have succeeded without passing through a leader. */
+  async directTransfers(): Promise<void> {
+    const startMs = Date.now();
+    for (const wanted of ['direct-write', 'direct-read']) {
+      const happened = async (): Promise<boolean> =>
+        (await this.rig.storeChanges()).some(({ kind, atMs }) => kind === wanted && atMs >= startMs);
+      await until(`the history has a ${wanted}`, happened, 200_000);
+    }
+    this.t.pass('the load writes and reads directly');
   }
 
   /** Verifies the index and every shard. */

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { Agent } from 'node:http';
 import { DeleteObjectCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
+import { DIRECT_BYTES_MIN } from '../../../../src/frontend/s3/direct/limits.js';
 import { sleep, until } from '../../pool.js';
 import type { Credentials } from '../../s3-pool.js';
 import { findViolation, type Action, type Operation, type Value } from '../linearizability.js';
@@ -12,8 +13,8 @@ const SHARED_KEYS = 4;
 const CLIENTS_PER_NODE = 2;
 const OPERATIONS_PER_CLIENT_MAX = 20_000;
 const REQUEST_MS = 60_000;
-/** The first size is kept in the index, and the others become shards. */
-const SIZES = [100, 100, 150_000, 400_000];
+/** The first size is kept in the index, and the others become shards. The last avoids the leader. */
+const SIZES = [100, 100, 100, 150_000, 400_000, DIRECT_BYTES_MIN];
 
 /** A value names its size, so that a reader can verify the whole body. */
 function bodyOf(value: string): Buffer {

@@ -1,12 +1,13 @@
-/** Loaded into the processes of a node. It appends each creation and deletion in a store to a file, when the request is made. */
+/** Loaded into the processes of a node. It notes each creation and deletion in a store as it begins, and each direct transfer as it ends. */
 import { appendFileSync } from 'node:fs';
 import { S3ObjectClient } from '../../../../src/disk/s3/s3-client.js';
+import { S3Meters } from '../../../../src/monitoring/metrics/s3-meters.js';
 
 export interface StoreChange {
   readonly pid: number;
   /** By the machine's clock. */
   readonly atMs: number;
-  readonly kind: 'create' | 'delete';
+  readonly kind: 'create' | 'delete' | 'direct-write' | 'direct-read';
   /** The store's address and the key. */
   readonly objects: readonly string[];
 }
@@ -25,4 +26,12 @@ S3ObjectClient.prototype.create = function (key, content) {
 S3ObjectClient.prototype.delete = function (keys) {
   note('delete', this.address, keys);
   return remove.call(this, keys);
+};
+
+// eslint-disable-next-line @typescript-eslint/unbound-method -- It is called with its object below.
+const { record } = S3Meters.prototype;
+S3Meters.prototype.record = function (request) {
+  const { method, status, complete, notes } = request;
+  if (status < 300 && complete && (notes.directBytes ?? 0) > 0) note(method === 'GET' ? 'direct-read' : 'direct-write', '', []);
+  record.call(this, request);
 };
