@@ -153,7 +153,7 @@ export class Daemon {
     };
     const durable = (): Promise<void> => pool.index.durable();
     const ofPeer = { connection: AbortSignal.abort(), caller: undefined };
-    await front?.serveLoans(pool);
+    if (definition.cluster !== undefined) await front?.serveLoans(pool, definition.cluster.name);
     await front?.attach({
       store: objects,
       durable,

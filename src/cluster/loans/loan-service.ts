@@ -1,7 +1,7 @@
 /** Connects the loans of a partition with those of the others, through the peer service `loans`. */
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { LoanService } from '../../namespace/api/loans.js';
+import type { LoanService, OtherStores } from '../../namespace/api/loans.js';
 import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
 import type { Peers } from '../peers/peers.js';
 import { partitionsOf } from '../registry/registry.js';
@@ -13,13 +13,14 @@ const LOAN_SERVICE = 'loans';
 export interface LoanServiceOptions {
   readonly pool: Omit<LostFileOptions, 'clock'>;
   readonly leadership: Leadership;
+  readonly stores: OtherStores & { close(): void };
   readonly peers: Peers;
   readonly socketOf: (service: string) => string;
   readonly log: Log;
 }
 
 /** @throws OperatingError if the socket cannot be created */
-export async function serveLoans({ pool, leadership, peers, socketOf, log }: LoanServiceOptions): Promise<CallServer> {
+export async function serveLoans({ pool, leadership, stores, peers, socketOf, log }: LoanServiceOptions): Promise<CallServer> {
   const [{ loans }, { partition }] = [pool.namespace, leadership];
   const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
   const { service } = loans;
@@ -28,6 +29,7 @@ export async function serveLoans({ pool, leadership, peers, socketOf, log }: Loa
     partition,
     partitions: () => partitionsOf(peers.view),
     call: (to, name, argument) => caller.call(to, name, argument),
+    stores,
     proveLoss: (location) => proveLoss(pool, location),
   });
   const methods: LoanService = {
@@ -50,6 +52,7 @@ export async function serveLoans({ pool, leadership, peers, socketOf, log }: Loa
       await loans.close();
       await server.close();
       caller.close();
+      stores.close();
     },
   };
 }

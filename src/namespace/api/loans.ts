@@ -1,6 +1,7 @@
 /** Loans let the extents of one partition refer to blobs that another one stores. ../loans/README.md has the design. */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import type { BlobSource } from '../../storage/api/direct.js';
 
 /** References to blobs that a crash releases. */
 export interface HeldBlobs {
@@ -87,6 +88,14 @@ export type LoanCall = <Name extends keyof LoanService>(
   argument: Parameters<LoanService[Name]>[0],
 ) => Promise<Awaited<ReturnType<LoanService[Name]>>>;
 
+/** Reaches the stores of other partitions without their leaders. */
+export interface OtherStores {
+  /** Returns undefined if the partition's leader must read the blob. */
+  sourceOf(partition: number, location: Location): Promise<BlobSource | undefined>;
+  /** Resolves with false if the leader must read the range. */
+  read(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean>;
+}
+
 /** Connects a partition with the others. */
 export interface LoanPeers {
   readonly partition: number;
@@ -94,8 +103,8 @@ export interface LoanPeers {
   readonly partitions: () => readonly number[];
   /** Calls a partition's leader, which may be the caller. Except for data, an answer must come from a confirmed leader and be durable. */
   readonly call: LoanCall;
-  /** Reads from the stores of another partition. */
-  readonly readStores?: ((partition: number, location: Location, offset: number, out: Uint8Array) => Promise<void>) | undefined;
+  /** Without them, the lenders' leaders read all borrowed data. */
+  readonly stores?: OtherStores | undefined;
   /** Implements `LoanService.prove` for a blob of this partition. That takes the state of the disks, which a namespace does not know. */
   readonly proveLoss: (location: Location) => Promise<Loss>;
 }

@@ -5,11 +5,11 @@
 import { Buffer } from 'node:buffer';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Loan } from '../../base/data/location.js';
-import { orElse } from '../../base/errors.js';
 import { decodeLoan, encodeLoan, usedKey } from '../../index/schema/blob-rows.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { readable, type Link, type LoanParts } from './parts.js';
+import type { BlobSource } from '../../storage/api/direct.js';
 
 export class BorrowedReads {
   /** The locations that are newer than their rows. A reader cannot write them, because it may hold the lock of the index. */
@@ -20,12 +20,17 @@ export class BorrowedReads {
     private readonly link: Link,
   ) {}
 
+  async sourceOf(local: BlobId, loan: Loan): Promise<BlobSource | undefined> {
+    const hint = this.#hints.get(local) ?? loan.hint;
+    return hint.length === 0 ? undefined : this.link.peers.stores?.sourceOf(loan.lender, decodeLocation(hint));
+  }
+
   /** @throws OperatingError EIO; ENOTCONN if the lender's leader is needed and cannot be reached */
   async read(local: BlobId, loan: Loan, offset: number, out: Uint8Array): Promise<void> {
     const { lender, blob } = loan;
     const known = this.#hints.get(local) ?? loan.hint;
-    const direct = known.length === 0 ? undefined : this.link.peers.readStores?.(lender, decodeLocation(known), offset, out);
-    if (await direct?.then(() => true, orElse(false))) return;
+    const source = await this.sourceOf(local, loan);
+    if (source !== undefined && (await this.link.peers.stores?.read(source, offset, out)) === true) return;
     const { data, hint } = await this.link.call(lender, 'read', { blob, offset, bytes: out.length });
     out.set(data);
     if (Buffer.compare(hint, known) !== 0 && this.#hints.size < LOAN_STEP_BLOBS) this.#hints.set(local, Uint8Array.from(hint));

@@ -57,7 +57,11 @@ export class PoolLoans implements Loans {
       prove: (blob) => this.losses.prove(blob),
       uses: ({ lender, blob }) => uses.here(lender, blob),
     };
-    metadataStore.locations.others = { read: (...range) => this.#reads.read(...range), usesOf: (location) => uses.elsewhere(location) };
+    metadataStore.locations.others = {
+      read: (...range) => this.#reads.read(...range),
+      sourceOf: (local, loan) => this.#reads.sourceOf(local, loan),
+      usesOf: (location) => uses.elsewhere(location),
+    };
   }
 
   /** Why the last round of the background work failed. */

@@ -32,6 +32,7 @@ import {
 import type { StoredBlob, Storage } from '../../storage/api/storage.js';
 import { LOCATION_CACHE_MAX } from '../limits.js';
 import { must } from '../../base/assert.js';
+import type { BlobSource } from '../../storage/api/direct.js';
 
 /** A blob that is stored but has no row in the index yet. */
 export interface PendingBlob extends StoredBlob {
@@ -42,6 +43,8 @@ export interface PendingBlob extends StoredBlob {
 /** What only the other partitions of a cluster can do for a blob that is lent or borrowed. */
 export interface OtherPartitions {
   read(local: BlobId, loan: Loan, offset: number, out: Uint8Array): Promise<void>;
+  /** Lets another process read a pinned blob. See `Storage.sourceOf`. */
+  sourceOf(local: BlobId, loan: Loan): Promise<BlobSource | undefined>;
   /** Counts their extents in the blob. Returns Infinity if they cannot be asked. */
   usesOf(location: Location): Promise<number>;
 }

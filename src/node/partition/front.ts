@@ -45,6 +45,7 @@ import type { SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../cluster/loans/loan-service.js';
 import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/range-service.js';
+import { LenderStores } from './lender-stores.js';
 
 export interface PartitionFrontOptions {
   readonly leadership: Leadership;
@@ -170,9 +171,9 @@ export class PartitionFront implements RestOfCluster {
     this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts), log);
   }
 
-  /** Lends and borrows blobs. It precedes `attach`. @throws OperatingError */
-  async serveLoans(pool: LoanServiceOptions['pool']): Promise<void> {
-    this.#loans = await serveLoans({ ...this.#options, pool });
+  /** Lends and borrows blobs. It precedes `attach`. @param name that of the cluster @throws OperatingError */
+  async serveLoans(pool: LoanServiceOptions['pool'], name: string): Promise<void> {
+    this.#loans = await serveLoans({ ...this.#options, pool, stores: new LenderStores({ ...this.#options, name }) });
   }
 
   /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */

@@ -15,6 +15,7 @@ import { checkRows } from '../check.js';
 import { codeOf, openPool, pattern, ROOT, rowsByTable, writeFile, type Test } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 import { connectLoans, inoOf, readFile, settleLoans, shareFile } from './rig.js';
+import { orElse } from '../../../src/base/errors.js';
 
 const DATA = pattern(300_000, 1);
 const SHAPE = { disks: 6, k: 2, m: 1 };
@@ -40,7 +41,10 @@ class Pair {
   #connect(): void {
     const { lender, borrower } = this;
     const peers: Partial<LoanPeers> = {
-      readStores: (_, location, offset, out) => lender.storage.read(location, offset, out),
+      stores: {
+        sourceOf: async (_, location) => ({ pool: lender.disks.membership.poolId, location, stores: [], timeoutMs: 0, key: undefined }),
+        read: ({ location }, offset, out) => lender.storage.read(location, offset, out).then(() => true, orElse(false)),
+      },
       proveLoss: (location) => proveLoss({ storage: lender.storage, diskSet: lender.disks }, location),
     };
     connectLoans(

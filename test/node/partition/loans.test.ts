@@ -11,15 +11,32 @@ import { ROOT, writeFile } from '../../namespace/fixture.js';
 import { connectLoans, inoOf, readFile, shareFile } from '../../namespace/loans/rig.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { runJob, TestPartition } from '../../support/cluster/partition.js';
+import { LenderStores } from '../../../src/node/partition/lender-stores.js';
+import { refuse } from '../../../src/base/errors.js';
 
 const statusOf = (pool: Pool): ReturnType<typeof reportPool> => reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
 
 t.test('borrowed data is read, checked, reported as lost and given up', { skip: lacksEtcd() }, async (t) => {
   const etcd = await TestEtcd.start(t);
-  const open = async (): Promise<Pool> => (await TestPartition.create(t, etcd, { encrypted: true })).lead('a');
-  const pools = [await open(), await open()] as const;
+  const create = (): Promise<TestPartition> => TestPartition.create(t, etcd, { encrypted: true });
+  const first = await create();
+  const pools = [await first.lead('a'), await (await create()).lead('a')] as const;
   const [lender, borrower] = pools;
-  connectLoans(pools.map((pool) => ({ namespace: pool.namespace, peers: { proveLoss: (location) => proveLoss(pool, location) } })));
+  const { kv, name, log, keys } = first;
+  // The borrower cannot reach the store of the first data shard.
+  const unreachable = new Set<string | undefined>();
+  const connect: typeof first.stores.connect = async (address) =>
+    unreachable.has(address) ? refuse('ENOTCONN', 'down') : first.stores.connect(address);
+  const stores = new LenderStores({ kv, name, log, masterKey: keys?.exportMaster(), connect });
+  t.teardown(() => stores.close());
+  const calls: string[] = [];
+  connectLoans(
+    pools.map((pool) => ({ namespace: pool.namespace, peers: { stores, proveLoss: (location) => proveLoss(pool, location) } })),
+    (deliver, call) => {
+      calls.push(call.name);
+      return deliver();
+    },
+  );
   for (const { namespace } of pools) {
     await namespace.classes.define({ name: 'SMALL', k: 2, m: 1, compressionLevel: 3, group: '' });
     await namespace.classes.set(ROOT, 'SMALL');
@@ -33,7 +50,10 @@ t.test('borrowed data is read, checked, reported as lost and given up', { skip: 
   t.ok(await hasHadLoans(lender.diskSet));
   await lender.namespace.unlink(ROOT, 'f');
   const ino = await inoOf(borrower, 'f');
+  unreachable.add(lender.diskSet.disk(location.shards[0]?.disk ?? 0)?.directory);
+  calls.length = 0;
   t.ok(data.equals(await readFile(borrower, 'f')));
+  t.same(calls, [], "the read does not need the lender's leader");
   t.match(await ask(borrower, { verb: 'where', ino, from: 0 }), { blobs: [{ lender: 0, class: 'SMALL', code: '2+1' }] });
   for (const pool of pools) t.match(await runJob(pool, 'check', { depth: 'frames', repair: false }), { total: 0 });
 
