@@ -125,7 +125,8 @@ export class OpenObject implements ObjectReader {
   async #sourceOf(blob: BlobId, bytes: number): Promise<BlobSource | undefined> {
     const { metadataStore, storage } = this.#options;
     const location = await metadataStore.locations.find(blob);
-    return location === undefined || location.loan !== undefined ? undefined : storage.sourceOf?.(location, bytes);
+    if (location?.loan !== undefined) return metadataStore.locations.others?.sourceOf(blob, location.loan);
+    return location && storage.sourceOf?.(location, bytes);
   }
 
   #rangeSource(): RangeSource {

@@ -6,7 +6,7 @@ import { orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import type { Membership } from '../../disk/identity/membership.js';
-import { connectS3, storeTimeoutMs } from '../../disk/s3/connect.js';
+import { connectWithPoolTimeout, storeTimeoutMs } from '../../disk/s3/connect.js';
 import type { OtherStores } from '../../namespace/api/loans.js';
 import type { BlobSource } from '../../storage/api/direct.js';
 import { isEncrypted, Layout } from '../../storage/codec/layout.js';
@@ -54,7 +54,7 @@ export class LenderStores implements OtherStores {
   }
 
   read(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean> {
-    const { connect = connectS3, log } = this.options;
+    const { connect = connectWithPoolTimeout, log } = this.options;
     return (this.#stores ??= new DirectStores({ connect, clock: systemClock, random: systemRandom, log })).read(source, offset, out);
   }
 

@@ -10,6 +10,8 @@ import { OperatingError } from '../../../src/base/errors.js';
 import { repair } from '../../../src/durability/check/check.js';
 import { ARCHIVE, convert, inSnapshot, setClass } from '../classes/fixture.js';
 import { lentKey } from '../../../src/index/schema/blob-rows.js';
+import { ExtentReads } from '../../../src/namespace/replicas/extent-reads.js';
+import { Semaphore } from '../../../src/base/async/semaphore.js';
 
 const DATA = pattern(150_000, 1);
 
@@ -80,7 +82,12 @@ t.test('a snapshot and a read each keep a loan', async (t) => {
   for (const { namespace } of [a, b]) await namespace.unlink(ROOT, 'f');
   await settleLoans(pools);
   t.ok(DATA.equals(await inSnapshot(b, 's', ino)));
-  await b.namespace.pins.with(blob, async () => {
+  const { metadataStore, pins } = b.namespace;
+  const reads = new ExtentReads({ metadataStore, pins, storage: b.storage, readSlots: new Semaphore(1) });
+  const read = await reads.add({ kind: 'blob', blob, blobOffset: 5, offset: 5, bytes: 100 });
+  await reads.run();
+  t.same(read.result, DATA.subarray(5, 105), 'a backup can read it');
+  await pins.with(blob, async () => {
     await b.namespace.snapshots.delete('s');
     await settleLoans(pools);
     t.equal(a.storage.blobs.size, 1);
