@@ -1,20 +1,25 @@
 /** Tests the commands with `--all` on two nodes and two partitions, also while a node or a partition is down. */
+import { spawn } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { ClusterAudit, ClusterEvents } from '../../../src/monitoring/api/whole-cluster.js';
-import { killAllIn } from '../../disk/s3/test-store.js';
+import { environmentIn, killAllIn } from '../../disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
-import { until } from '../../support/pool.js';
+import { mainProgram, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+import { leaderKey } from '../../../src/cluster/api/keys.js';
+import { COMMAND_AS_LEADER } from '../../../src/cluster/registry/node-session.js';
+import { encodeRecord } from '../../../src/cluster/registry/records.js';
 
 const SECOND = `${CLUSTER}.1`;
 const WAIT_MS = 240_000;
 
 t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
   // With this lease, the partition of a killed node stays without a leader until the test ends.
-  const { nodes } = await loopbackCluster(t, 2, ['--partitions', '2', '--lease', '300']);
+  const { etcd, nodes } = await loopbackCluster(t, 2, ['--partitions', '2', '--lease', '300']);
   const [a, b] = nodes as [LoopbackNode, LoopbackNode];
   await Promise.all([a.lead(0), b.lead(1)]);
   const all = (...words: string[]) => a.ostraka([...words, '--all'], true);
@@ -54,6 +59,10 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
       await b.json('alert', 'test', CLUSTER, '--all'),
       nodes.map(({ name }) => ({ node: name, error: null })),
     );
+    const following = spawn(process.execPath, [mainProgram, 'events', CLUSTER, '--all', '--follow'], { env: environmentIn(b.folder) });
+    t.teardown(() => void following.kill());
+    let followed = '';
+    following.stdout.on('data', (text: Buffer) => (followed += String(text)));
     for (const pool of [CLUSTER, SECOND]) await a.ostraka(['scrub', pool]);
     await alerted('job-finished', 2);
     await a.lead(1);
@@ -67,6 +76,9 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
       (await alerts('job-finished')).sort(),
       [CLUSTER, SECOND, SECOND].map((pool) => `${pool} job-finished`),
     );
+    const scrubs = (): number => followed.split('The scrub finished').length - 1;
+    await until('--follow has printed them', async () => scrubs() >= 3, WAIT_MS);
+    t.equal(scrubs(), 3);
     const lines = await b.json<ClusterAudit['items']>('audit', CLUSTER, '--partition', '1', '--operation', 'snapshot-create');
     t.same(
       lines.map(({ node }) => node),
@@ -74,14 +86,36 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     );
   });
 
-  await t.test('a stopped node is named, and gives one alert', async (t) => {
+  await t.test('--all works from another machine', async (t) => {
+    const { url } = await b.json<{ url: string }>('console', 'enable', CLUSTER, '--listen', '127.0.0.1:0');
+    const { token } = await b.json<{ token: string }>('token', 'create', CLUSTER, 'remote', '--scope', '*');
+    const env = { ...environmentIn(b.mountpoint), OSTRAKA_TOKEN: token };
+    const remote = async (...words: string[]): Promise<unknown> =>
+      JSON.parse((await run(process.execPath, [mainProgram, ...words, '--all', '--json', '--endpoint', url], { env })).stdout);
+    await remote('snapshot', 'create', CLUSTER, 'remote');
+    t.match(await remote('status', CLUSTER), { partitions: [{ pool: CLUSTER }, { pool: SECOND }] });
+    t.match(JSON.stringify(await remote('snapshot', 'list', CLUSTER)), /"remote".*"near\.1".*"remote"/);
+    t.match(JSON.stringify(await remote('events', CLUSTER)), /"node":"node2"/);
+    const audit = ['audit', CLUSTER, '--operation', 'snapshot-create'];
+    t.same(await remote(...audit), await a.json(...audit, '--all'));
+  });
+
+  await t.test('a stopped node and a partition without a leader each give one alert', async (t) => {
     await b.ostraka(['stop', CLUSTER]);
     for (const verb of ['audit', 'events'])
       t.match(await all(verb, CLUSTER), { code: 1, stdout: /node1/, stderr: /"node2" gave no answer/ });
     t.match(await all('status', CLUSTER, '--check'), { code: 7, stdout: /"node2" is offline.*degraded/s });
+    // A command that holds the partition keeps every node from leading it.
+    const kv = await etcd.connect(CLUSTER);
+    const held = { put: leaderKey(1), value: encodeRecord({ node: COMMAND_AS_LEADER, pid: null }) };
+    do await kv.transact([], [{ delete: held.put }]);
+    while (!(await kv.transact([{ key: held.put, createRevision: 0 }], [held])).succeeded);
     await alerted('node-offline', 1);
+    await alerted('partition-unserved', 1);
+    await kv.transact([], [{ delete: held.put }]);
     await b.ostraka(['serve', CLUSTER]);
-    await alerted('resolved', 1);
+    await alerted('resolved', 2);
+    t.same(await alerts('partition-unserved'), [`${CLUSTER} partition-unserved`]);
     t.same(await alerts('node-offline'), [`${CLUSTER} node-offline`]);
   });
 

@@ -93,11 +93,15 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
   await Promise.all([first.lead(0), second.lead(1)]);
   keys.push(await first.json<NewKeyReport>('key', 'create', CLUSTER, 'ben', '--admin'));
   await expectKeys('the new release has the accounts');
-  t.match((await first.ostraka(['sso', 'add', CLUSTER, ...PROVIDER], true)).stderr, /Upgrade all nodes/);
+  t.match((await first.ostraka(['sso', 'add', CLUSTER, ...PROVIDER], true)).stderr, /earlier release.*: node2/);
   t.ok(await isWaiting());
   t.match(await first.ostraka(['audit', CLUSTER, '--all'], true), { code: 1, stderr: /"node2".*needs an upgrade/ });
   await first.json('snapshot', 'schedule', CLUSTER, '--all', '--yearly', '1');
   t.match(await first.json('status', CLUSTER, '--all'), { partitions: [{ snapshots: 1 }, { snapshots: 1 }] });
+  // The old release must lead and start with settings that it does not know.
+  await first.ostraka(['settings', CLUSTER, 'upload-expiry=3d', 'store-timeout=30s']);
+  await first.ostraka(['s3', 'enable', CLUSTER, '--listen', new URL(first.endpoint).host, '--workers', '1']);
+  await second.ostraka(['restart', CLUSTER]);
   await Promise.all([second.lead(0), first.lead(1)]);
   await expectKeys('the old release has the accounts');
 
