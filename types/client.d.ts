@@ -4279,6 +4279,7 @@ export interface Operations {
         key: string;
         id?: number;
         noncurrent: number;
+        partition?: number;
       };
       done: boolean;
     };
@@ -4300,6 +4301,7 @@ export interface Operations {
         key: string;
         id?: number;
         noncurrent: number;
+        partition?: number;
       };
     };
     answer: {
@@ -4320,6 +4322,7 @@ export interface Operations {
         key: string;
         id?: number;
         noncurrent: number;
+        partition?: number;
       };
       done: boolean;
     };

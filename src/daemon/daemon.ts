@@ -252,6 +252,7 @@ export class Daemon {
       snapshots: this.#schedules && (await reportSnapshots(pool, this.#schedules.scheduler)),
       copies: this.#schedules?.backups,
       targets: await this.#schedules?.targets.reports(),
+      moveFailure: this.#options.front?.ranges.failure,
       lifecycleFailure: this.#schedules?.lifecycle.failure,
       scheduleFailure: this.#schedules?.scheduler.failure,
       stateFolder: this.#options.folders.state,

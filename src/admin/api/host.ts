@@ -85,7 +85,9 @@ export interface WholeCluster {
 /** The rest of a cluster, as one partition sees it. */
 export interface RestOfCluster {
   readonly partition: number;
-  readonly ranges: Pick<BucketRanges, 'status' | 'move' | 'split'>;
+  readonly ranges: Pick<BucketRanges, 'status' | 'move' | 'split' | 'membersOf' | 'uploadTotals'>;
+  /** Has another partition answer a request by itself. */
+  ask(partition: number, request: Readonly<Record<string, unknown>> & { readonly verb: string }): Promise<unknown>;
   /** @throws OperatingError ENOENT unless the cluster has this partition */
   existing(partition: number): number;
   /** Returns the partitions that have a leader, the one with the fewest buckets and ranges first. */

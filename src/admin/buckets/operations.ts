@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { integer, about, type Infer, text, flag } from '../../base/data/schemas.js';
-import { OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, bypassOf, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { summariseUploads, uploadsSummarySchema } from '../../monitoring/api/server-report.js';
 import { userNamed } from '../../namespace/accounts/references.js';
@@ -207,7 +207,11 @@ export const bucketOperations = [
     route: byName,
     async run(host, { name }) {
       const bucket = bucketNamed(host.store, name);
-      const uploads = summariseUploads([(await host.store.uploads.totals()).get(bucket.directory)]);
+      // The ranges must be shown even if one of their partitions does not answer.
+      const totals = host.cluster
+        ? await host.cluster.ranges.uploadTotals(bucket).catch(ignoreFailure)
+        : [(await host.store.uploads.totals()).get(bucket.directory)];
+      const uploads = totals && summariseUploads(totals);
       const ranges = host.cluster && (await rangesReport(host, name));
       return { ...ranges, ...(await bucketReport(host, bucket)), ...(await bucketAccess()).accessReport(host, bucket), uploads };
     },

@@ -65,6 +65,7 @@ export const rangeOperations = [
     request: { name: text, to: integer(0), at: about('Moves only the range that holds this key.', v.optional(text)) },
     audit: { fields: ['name', 'to', 'at'] },
     async run(host, { name, to, at }) {
+      host.migrations.checkIdle(name);
       await clusterOf(host).ranges.move(name, clusterOf(host).existing(to), at);
       return rangesReport(host, name);
     },
@@ -81,6 +82,7 @@ export const rangeOperations = [
     },
     audit: { fields: ['name', 'to', 'at'] },
     async run(host, { name, to, at }) {
+      host.migrations.checkIdle(name);
       const cluster = clusterOf(host);
       await cluster.ranges.split(name, at, to === undefined ? await cluster.byLoad() : [cluster.existing(to)]);
       return rangesReport(host, name);

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { about, text, flag, integer, texts } from '../../base/data/schemas.js';
 import { type LifecycleStep, lifecycleStepSchema, lifecycleReportSchema, cursorSchema } from '../../pool/lifecycle/lifecycle-report.js';
+import type { Host } from '../api/host.js';
 import { type Parsed, type Steps, ofBucket, operation } from '../api/operation.js';
 
 const change = {
@@ -25,6 +26,26 @@ const pass = {
   audit: { fields: ['bucket'] },
   steps,
 } as const;
+
+const START = { prefix: 0, key: '', noncurrent: 0 };
+
+/** A pass over a split bucket visits its partitions in the order of their numbers. */
+async function takeStep(
+  { lifecycle, cluster }: Host,
+  { bucket, dryRun, next }: Pass & Pick<LifecycleStep, 'next'>,
+): Promise<LifecycleStep> {
+  const members = cluster?.ranges.membersOf(bucket).sort((a, b) => a - b) ?? [];
+  if (cluster === undefined || (members.length < 2 && next?.partition === undefined)) return lifecycle.step(bucket, dryRun, next);
+  const partition = next?.partition ?? Math.min(...members);
+  if (partition !== cluster.partition)
+    return v.parse(
+      lifecycleStepSchema,
+      await cluster.ask(partition, { verb: 'lifecycle-step', bucket, dryRun, next: { ...START, ...next, partition } }),
+    );
+  const own = await lifecycle.step(bucket, dryRun, next);
+  const following = own.next === undefined ? members.find((each) => each > partition) : partition;
+  return following === undefined ? own : { ...own, done: false, next: { ...(own.next ?? START), partition: following } };
+}
 
 export const lifecycleOperations = [
   operation({
@@ -64,13 +85,13 @@ export const lifecycleOperations = [
     summary: 'Apply the lifecycle rules of a bucket now',
     ...pass,
     request: passFields,
-    run: ({ lifecycle }, request) => lifecycle.step(request.bucket, request.dryRun),
+    run: takeStep,
   }),
   operation({
     name: 'lifecycle-step',
     summary: 'Take the next step of lifecycle-run',
     ...pass,
     request: { ...passFields, next: cursorSchema },
-    run: ({ lifecycle }, request) => lifecycle.step(request.bucket, request.dryRun, request.next),
+    run: takeStep,
   }),
 ];

@@ -5,7 +5,7 @@ import { OperatingError, refuse } from '../../base/errors.js';
 import { usageFields } from '../../monitoring/api/quota-report.js';
 import { figuresOf } from '../../monitoring/status/quota-usage.js';
 import { toText } from '../../namespace/objects/keys.js';
-import { usageOf, type Quota } from '../../namespace/transactions/quotas.js';
+import type { Quota } from '../../namespace/transactions/quotas.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
@@ -65,7 +65,7 @@ async function reports({ pool, mount, clock }: Host, rows: readonly [number, Quo
       path: below === '' ? (mountpoint ?? '/') : `${mountpoint ?? ''}/${below}`,
       directory: quota,
       state: row.state === 'active' ? 'active' : 'counting',
-      ...figuresOf(row, usageOf(row)),
+      ...figuresOf(row, pool.namespace.metadataStore.quotas.totalUsage(quota, row)),
       ...(bucket && { bucket: bucket.name }),
     };
   });
@@ -85,6 +85,14 @@ async function inodeOf({ pool, store }: Host, { bucket, ...place }: Holder): Pro
   return bucketNamed(store, bucket).directory;
 }
 
+/** The other partitions of a split bucket copy the quota of its primary. */
+async function changeable(host: Host, holder: Holder): Promise<number> {
+  const ino = await inodeOf(host, holder);
+  const layout = host.pool.namespace.metadataStore.splitBuckets.get(ino);
+  if (layout === undefined || layout.primary === host.cluster?.partition) return ino;
+  return refuse('EINVAL', 'the directory is a part of a split bucket', `Name the bucket instead, with --bucket ${layout.name}.`);
+}
+
 export const quotaOperations = [
   operation({
     name: 'quota-set',
@@ -96,7 +104,7 @@ export const quotaOperations = [
     answer: quotaAnswerSchema,
     audit: { fields: ['path', 'ino', 'bucket', 'bytes', 'inodes'] },
     async run(host, request) {
-      const ino = await inodeOf(host, request);
+      const ino = await changeable(host, request);
       await host.pool.namespace.setQuota(ino, { bytesMax: request.bytes, inodesMax: request.inodes });
       await host.pool.index.durable();
       return around(host, ino);
@@ -131,7 +139,7 @@ export const quotaOperations = [
     answer: v.object({ ...quotaAnswerSchema.entries, directory: about("The directory's inode number.", v.optional(count)) }),
     audit: { fields: ['path', 'ino', 'bucket'] },
     async run(host, place) {
-      const ino = await inodeOf(host, place);
+      const ino = await changeable(host, place);
       await clear(host.pool, ino, place.bucket);
       await host.pool.index.durable();
       return { quotas: [], next: null, directory: ino };

@@ -142,7 +142,8 @@ export const targetOperations = [
     answer: v.object({ items: v.array(rulesReport) }),
     route: {
       merge: (answers, { bucket }) => {
-        const items = answers.flatMap((each) => each.items).sort((a, b) => (a.bucket < b.bucket ? -1 : 1));
+        const byBucket = new Map(answers.flatMap((each) => each.items).map((item) => [item.bucket, item]));
+        const items = [...byBucket.values()].sort((a, b) => (a.bucket < b.bucket ? -1 : 1));
         return bucket !== undefined && items.length === 0 ? refuse('ENOENT', `there is no bucket "${bucket}"`) : { items };
       },
     },

@@ -2,10 +2,10 @@
 import { Background } from '../../base/async/background.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { ownerOf, type Layout } from '../../base/data/bucket-layout.js';
+import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { ObjectStore } from '../../namespace/api/object-store.js';
+import type { Bucket, ObjectStore, UploadTotals } from '../../namespace/api/object-store.js';
 import { keyBytes, toBytes } from '../../namespace/objects/keys.js';
 import { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
 import type { RangeParts } from '../../namespace/ranges/parts.js';
@@ -119,6 +119,24 @@ export class BucketRanges {
   /** Only the primary knows why a move is held up. @throws ObjectError NoSuchBucket */
   async status(name: string): Promise<{ layout: Layout; failure: OperatingError | undefined }> {
     return { layout: (await this.#context.layouts.read(name)).layout, failure: this.#primary.failures.get(name) };
+  }
+
+  /** Why a move is held up, unless that is a passing race. */
+  get failure(): OperatingError | undefined {
+    const { layouts, partition } = this.#context;
+    return [...this.#primary.failures].find(([name, { code }]) => code !== 'EAGAIN' && layouts.known(name)?.primary === partition)?.[1];
+  }
+
+  /** Returns none if this partition lacks the bucket. */
+  membersOf(name: string): number[] {
+    const layout = this.#context.layouts.known(name);
+    return layout === undefined ? [] : membersOf(layout);
+  }
+
+  /** Returns the totals of each partition of a bucket. */
+  uploadTotals(bucket: Bucket): Promise<(UploadTotals | undefined)[]> {
+    const owners = new Set(this.#context.layouts.known(bucket.name)?.ranges.map(({ partition }) => partition));
+    return Promise.all([...owners].map((each) => this.#context.call(each, 'uploadTotals', { bucket })));
   }
 
   /** See `Primary.move`. The move continues in the background. */

@@ -4,6 +4,7 @@ import { conditionOf } from '../../frontend/s3/calls/condition.js';
 import { ObjectError, type Bucket, type Draft, type Precondition } from '../../namespace/api/object-store.js';
 import { receiveDraft } from '../../namespace/ranges/moved-drafts.js';
 import { sourceMethods } from '../partitions/remote-source.js';
+import { RemoteListeners } from './listeners.js';
 import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft, type WithTerms } from './protocol.js';
 
 function withCondition<T extends WithTerms<object>>(options: T): Omit<T, 'precondition'> & { precondition: Precondition | undefined } {
@@ -22,6 +23,7 @@ function withDraft<T>({ parts, call }: RangeContext, sent: SentDraft, publish: (
 export function keyCalls(context: RangeContext): KeyCalls {
   const { objects } = context.parts;
   const { versions, uploads, buckets } = objects;
+  const listeners = new RemoteListeners(context);
   const source = sourceMethods(objects);
   /** Replaces the caller's copy of the bucket by this partition's. The caller may know of keys that this one has gained. */
   const own =
@@ -54,6 +56,9 @@ export function keyCalls(context: RangeContext): KeyCalls {
     usage: own(async (bucket, name) => uploads.usage(await uploads.get(bucket, name))),
     abort: own((bucket, name) => uploads.abort(bucket, name)),
     putPart: own((bucket, { draft, part, ...name }) => withDraft(context, draft, (made) => uploads.putPart(bucket, name, made, part))),
+    uploadTotals: own(async ({ directory }) => (await uploads.totals()).get(directory)),
+    listen: own((bucket) => listeners.add(bucket)),
+    events: async (id) => listeners.take(id),
     configure: own((bucket, { setting, value }) => buckets.configure(bucket, setting, value)),
   };
 }

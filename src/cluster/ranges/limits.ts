@@ -18,3 +18,7 @@ export const UPLOADS_WAIT_MS = 180_000;
 export const OUTBOX_WAIT_MS = 10_000;
 /** The requests that may wait for one bucket's lock. */
 export const LOCK_WAITERS_MAX = 1024;
+/** A listener fetches the events of the other partitions this often. They keep this many for it, and for this long. */
+export const LISTEN_POLL_MS = 200;
+export const LISTEN_EVENTS_MAX = 10_000;
+export const LISTEN_IDLE_MS = 10_000;

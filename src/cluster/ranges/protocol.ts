@@ -6,6 +6,7 @@ import type { OptionalFeature } from '../../disk/identity/features.js';
 import type { Terms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
+import type { EventRow } from '../../namespace/api/outbox.js';
 import type { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
 import type { MovedDraft } from '../../namespace/ranges/moved-drafts.js';
 import type { RangeParts } from '../../namespace/ranges/parts.js';
@@ -74,6 +75,11 @@ export interface KeyCalls extends SourceMethods {
   putPart(
     wanted: OnBucket & api.UploadName & { readonly draft: SentDraft; readonly part: Pick<api.Part, 'number' | 'etag' | 'checksum'> },
   ): Promise<api.Part>;
+  uploadTotals(wanted: OnBucket): Promise<api.UploadTotals | undefined>;
+  /** Starts to collect the bucket's events, and returns the id with which `events` fetches them. */
+  listen(wanted: OnBucket): Promise<string>;
+  /** @throws OperatingError ESTALE if some were missed */
+  events(id: string): Promise<EventRow[]>;
   configure(wanted: OnBucket & { readonly setting: string; readonly value: string | undefined }): Promise<void>;
 }
 

@@ -13,6 +13,7 @@ import { toBytes } from '../../namespace/objects/keys.js';
 import { sendDraft } from '../../namespace/ranges/moved-drafts.js';
 import { remoteSource } from '../partitions/remote-source.js';
 import { KeyRouter } from './key-router.js';
+import { wholeOutbox } from './listeners.js';
 import { joinObjects, joinUploads, joinVersions } from './listings.js';
 import type { OnBucket, RangeContext, SentDraft, WithTerms } from './protocol.js';
 
@@ -156,9 +157,10 @@ function counted({ drafts }: RangeContext, { name }: api.Bucket, draft: api.OwnD
 export function wholeStore(context: RangeContext): api.ObjectStore {
   const [own, { call }, router] = [context.parts.objects, context, new KeyRouter(context)];
   const source = sourceOf(context, router);
-  const { accounts, classes, outbox, blobBytesMax } = own;
+  const { accounts, classes, blobBytesMax } = own;
   return {
-    ...{ accounts, classes, outbox, blobBytesMax },
+    ...{ accounts, classes, blobBytesMax },
+    outbox: wholeOutbox(context),
     buckets: wholeBuckets(context),
     uploads: wholeUploads(context, router),
     versions: wholeVersions(context, router, source),

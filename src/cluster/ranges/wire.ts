@@ -19,6 +19,7 @@ export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
   'put',
   'putPart',
   'abort',
+  'events',
   'configure',
 ] as const);
 

@@ -59,6 +59,7 @@ export interface ReportOptions {
   readonly targets?: readonly TargetReport[] | undefined;
   /** Why the last round of the snapshot schedule failed. */
   readonly scheduleFailure?: OperatingError | undefined;
+  readonly moveFailure?: OperatingError | undefined;
   readonly lifecycleFailure?: OperatingError | undefined;
   /** The directory on this machine that holds the working replica. */
   readonly stateFolder?: string;
@@ -209,6 +210,7 @@ function troublesOf(options: ReportOptions): StatusReport['troubles'] {
   const { log, services, sealing } = options.pool;
   const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
   if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
+  if (options.moveFailure !== undefined) schedule.push({ service: 'the move of a bucket', error: options.moveFailure });
   if (sealing?.trouble !== undefined) schedule.push({ service: 'the protection of secrets', error: sealing.trouble });
   if (log.external?.trouble !== undefined) schedule.push({ service: 'the checkpoint of the index', error: log.external.trouble });
   return [...(services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({

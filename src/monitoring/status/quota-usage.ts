@@ -3,7 +3,7 @@ import { parseOwnerId } from '../../index/schema/owner-quota-row.js';
 import type { QuotaRow } from '../../index/schema/quota-row.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { isCounting } from '../../namespace/transactions/owner-quotas.js';
-import { usageOf, type Usage } from '../../namespace/transactions/quotas.js';
+import type { Usage } from '../../namespace/transactions/quotas.js';
 import type { QuotasStatus, QuotaUsage } from '../api/quota-report.js';
 import { isNearlyFull, usedShare, type QuotaFigures } from '../api/quota-share.js';
 import { STATUS_QUOTAS_MAX } from '../limits.js';
@@ -23,7 +23,7 @@ export function quotaUsage({ quotas, ownerQuotas, buckets }: QuotaSource, scope:
   const ofDirectories = quotas.all().flatMap(([directory, row]) => {
     const bucket = buckets.get(directory)?.name;
     const holder = { kind: bucket === undefined ? 'directory' : 'bucket', name: bucket ?? String(directory), id: directory } as const;
-    return row.state === 'clearing' ? [] : described(holder, row.state === 'counting', figuresOf(row, usageOf(row)));
+    return row.state === 'clearing' ? [] : described(holder, row.state === 'counting', figuresOf(row, quotas.totalUsage(directory, row)));
   });
   const ofOwners = [...ownerQuotas.rows].map(([owner, row]) => {
     const { kind, name } = parseOwnerId(owner);

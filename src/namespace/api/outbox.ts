@@ -159,8 +159,9 @@ export interface Outbox {
   /** Whether a target of the bucket's rules lacks the version, or a running scan may still find that it does. */
   awaitsCopy(bucket: BucketRow, key: string, version: number): Promise<boolean>;
   /**
-   * Calls `hear` with each event of a bucket, or of all buckets, when it is committed. The event is not durable yet.
+   * Calls `hear` with each event of a bucket, or of all buckets, when it is committed. The event is not durable yet. A call without
+   * an event means that some were missed.
    * @throws OperatingError EAGAIN if there are too many listeners
    */
-  listen(bucket: BucketRow | undefined, hear: (event: EventRow) => void): Promise<Cancel>;
+  listen(bucket: BucketRow | undefined, hear: (event?: EventRow) => void): Promise<Cancel>;
 }

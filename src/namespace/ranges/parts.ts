@@ -45,7 +45,7 @@ export function moveStep<T>({ objects }: RangeParts, body: (change: MetadataTran
 
 /** @throws OperatingError EINVAL */
 export function classNamed(classes: ClassNames, name: string): number {
-  const hint = 'Define it there with "ostraka class add".';
+  const hint = 'Define it there with "ostraka class define".';
   return name === '' ? 0 : (classes.numberOf(name) ?? refuse('EINVAL', `the other partition has no storage class "${name}"`, hint));
 }
 

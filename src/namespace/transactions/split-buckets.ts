@@ -68,3 +68,5 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
       throw new ObjectError('KeyMoving', 'the key is moving to another partition', 'Try again in a moment.');
   }
 }
+
+export const isKeyAway = (thrown: unknown): boolean => thrown instanceof ObjectError && ['KeyMoved', 'KeyMoving'].includes(thrown.reason);

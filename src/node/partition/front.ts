@@ -267,7 +267,16 @@ export class PartitionFront implements RestOfCluster {
     // A bucket that is created in a partition other than 0 stays there.
     const places = route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
     const partition = (await partitionOf(call, this.#map)) ?? (places ? await this.#emptiest() : this.partition);
-    return partition === this.partition ? this.#answerLocally(local) : this.#caller.call(partition, 'control', request, false);
+    if (partition !== this.partition) return this.ask(partition, request);
+    return this.#answerLocally(local).catch((thrown: unknown) => {
+      // The request concerns another partition's key of a split bucket.
+      if (thrown instanceof Misdirected && route !== 'accounts' && route.creates !== true) return this.ask(thrown.partition, request);
+      throw thrown;
+    });
+  }
+
+  ask(partition: number, request: AnyRequest): Promise<unknown> {
+    return this.#caller.call(this.existing(partition), 'control', request, false);
   }
 
   /** Returns the number of the other partition whose pool has this name, if there is one. */

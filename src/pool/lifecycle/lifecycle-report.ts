@@ -3,7 +3,13 @@ import * as v from 'valibot';
 import { integer, text, count, about, type Infer, flag } from '../../base/data/schemas.js';
 import { ruleSchema } from '../../frontend/s3/lifecycle/configuration.js';
 
-export const cursorSchema = v.strictObject({ prefix: integer(0), key: text, id: v.optional(integer(0)), noncurrent: integer(0) });
+export const cursorSchema = v.strictObject({
+  prefix: integer(0),
+  key: text,
+  id: v.optional(integer(0)),
+  noncurrent: integer(0),
+  partition: v.optional(integer(0)),
+});
 
 /** The totals of a pass. */
 export const lifecycleTotalsSchema = v.object({

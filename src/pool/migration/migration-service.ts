@@ -79,12 +79,21 @@ export class MigrationService {
     return bucketNames(source).finally(() => abort.abort());
   }
 
+  /** @throws OperatingError EBUSY */
+  checkIdle(bucket: string): void {
+    const run = this.#runs.get(bucket);
+    if (run !== undefined && isRunning(run.tally.report))
+      refuse('EBUSY', `the bucket "${bucket}" is being migrated`, 'Wait for the migration.');
+  }
+
   /** Creates the bucket and queues its run. If the same run is in progress, it returns that one. */
   async begin(access: SourceAccess, request: RunRequest): Promise<Migration> {
     const { pool, clock, random } = this.#options;
     const { bucket, dryRun, deletes } = request;
     if (this.#isStopped) refuse('EBUSY', 'the daemon is stopping or restarting', 'Try again in a moment.');
     if (!dryRun) pool.namespace.objects.checkWritable();
+    if (pool.namespace.metadataStore.splitBuckets.all().some(({ name }) => name === bucket))
+      refuse('EBUSY', `the bucket "${bucket}" is split or moving`, 'Bring it into one partition first, with "ostraka bucket move".');
     const last = this.#runs.get(bucket);
     if (last !== undefined && isRunning(last.tally.report) && !last.abort.signal.aborted) {
       const { report } = last.tally;

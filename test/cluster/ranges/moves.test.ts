@@ -260,3 +260,15 @@ test('clients notice no move', async (t, rig) => {
   ]);
   t.same(state.wrong, []);
 });
+
+test('a listener hears all partitions, and learns when it may have missed an event', async (t, rig) => {
+  await rig.split('m', 1);
+  const [{ store, bucket }, heard] = [rig.at(0, 'all'), new Set<string | undefined>()];
+  const stop = await store.outbox.listen(bucket, (event) => heard.add(event?.key));
+  for (const Key of ['a', 'z']) await rig.s3.putObject({ Bucket, Key, Body: '' });
+  await until(() => heard.has('z'));
+  await rig.split('x', 2);
+  await until(() => heard.has(undefined));
+  stop();
+  t.same([...heard], ['a', 'z', undefined]);
+});

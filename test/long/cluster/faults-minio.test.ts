@@ -1,4 +1,4 @@
-/** Every fault under load, in a cluster of two partitions with MinIO as its stores. */
+/** Every fault under load and during moves, in a cluster of two partitions with MinIO as its stores. */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
 import { lacksEtcd } from '../../support/cluster/etcd.js';

@@ -7,8 +7,8 @@ import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, POOL } from '../../shared/parameters.js';
 
 const POLL_MS = 250;
-/** These failures end with a change of leader, so the command waits for this long before it reports them. */
-const PASSING: ReadonlySet<string> = new Set<ErrnoName>(['EAGAIN', 'ECONNRESET', 'ENOTCONN', 'ESTALE', 'EPIPE']);
+/** These failures end when a leader or etcd returns, so the command waits for this long before it reports them. */
+const PASSING: ReadonlySet<string> = new Set<ErrnoName>(['EAGAIN', 'ECONNRESET', 'ENOTCONN', 'ESTALE', 'EPIPE', 'EROFS']);
 const PATIENCE_MS = 120_000;
 
 const TAKES = { ...POOL, '<BUCKET>': 'the name of the bucket', '--no-wait': 'return once the move has started' } as const;

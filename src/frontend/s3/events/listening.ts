@@ -51,8 +51,8 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
   const heard: EventRow[] = [];
   const state = { hasMissed: false };
   const stop = await store.outbox.listen(bucket, (event) => {
-    if (state.hasMissed || !selects(filter, event)) return;
-    if (heard.length < BUFFERED_EVENTS_MAX) heard.push(event);
+    if (state.hasMissed || (event !== undefined && !selects(filter, event))) return;
+    if (event !== undefined && heard.length < BUFFERED_EVENTS_MAX) heard.push(event);
     else state.hasMissed = true;
   });
   // A policy may deny a listener of all buckets the events of one.

@@ -16,6 +16,7 @@ import type {
   Upload,
   UploadUsage,
 } from '../../../namespace/api/object-store.js';
+import { isKeyAway } from '../../../namespace/transactions/split-buckets.js';
 import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
 import { objectTags } from '../protocol/tags.js';
 import { filterOf, type Configuration } from './configuration.js';
@@ -103,8 +104,13 @@ async function perform({ dryRun }: Pass, action: Action, change: () => Promise<b
   } catch (thrown) {
     const error = asOperatingError(thrown);
     const isGone = error instanceof ObjectError && ['ObjectChanged', 'NoSuchUpload'].includes(error.reason);
-    return isGone || error instanceof LockError ? [] : [{ ...action, error }];
+    return isGone || isKeyAway(error) || error instanceof LockError ? [] : [{ ...action, error }];
   }
+}
+
+/** A key that is leaving this partition is left to its new owner. */
+function unlessMoved(actions: Promise<Action[]>): Promise<Action[]> {
+  return actions.catch((thrown: unknown) => (isKeyAway(thrown) ? [] : Promise.reject(asOperatingError(thrown))));
 }
 
 /** Returns the failure of the action that is due if the version's tags, which cannot be read, match. */
@@ -124,7 +130,7 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
   if (await store.isInReplica(bucket, key)) return [];
   const info = rules.needTags ? await store.head(bucket, key, version).catch(asOperatingError) : undefined;
   // One damaged object must not keep the rules from the keys that follow it.
-  if (info instanceof OperatingError) return [unjudged(pass, rules, listed, newer, info)];
+  if (info instanceof OperatingError) return isKeyAway(info) ? [] : [unjudged(pass, rules, listed, newer, info)];
   if (rules.needTags && info?.age.isCurrent !== listed.age.isCurrent) return [];
   const [object, tags] = [info ?? listed, info === undefined ? [] : objectTags(info.metadata)];
   const [subject, precondition] = [{ key, id: version, size: object.size }, unchanged(pass, object)];
@@ -172,7 +178,9 @@ async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise
   });
   const ofVersions = await Promise.all(counted.map(async ({ item, newer }) => (item.isMarker ? [] : visitVersion(pass, item, newer))));
   // Markers come last, because the removal of versions may have left one alone.
-  const ofMarkers = await Promise.all(counted.map(async ({ item, newer }) => (item.isMarker ? visitMarker(pass, item, newer) : [])));
+  const ofMarkers = await Promise.all(
+    counted.map(async ({ item, newer }) => (item.isMarker ? unlessMoved(visitMarker(pass, item, newer)) : [])),
+  );
   const id = pass.bucket.versioning === undefined ? undefined : last?.version;
   return {
     actions: [...ofVersions, ...ofMarkers].flat(),

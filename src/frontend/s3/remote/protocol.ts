@@ -141,7 +141,7 @@ export interface StoreCalls {
 /** What the owner tells or asks a worker. */
 export interface StoreNotices {
   settings: (change: SettingsChange) => void;
-  event: (listener: Handle, event: EventRow) => void;
+  event: (listener: Handle, event?: EventRow) => void;
   encodeBlob: (draft: Handle, recipe: BlobRecipe) => Promise<EncodedFields>;
   writeBlob: (draft: Handle, places: BlobPlaces) => Promise<readonly number[]>;
 }

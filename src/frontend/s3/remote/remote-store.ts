@@ -54,7 +54,7 @@ export class RemoteStore implements ServedStore {
   readonly #link: Link;
   readonly #channel: LinkOptions['channel'];
   readonly #settings: SettingsCopy;
-  readonly #listeners = new Map<Handle, (event: EventRow) => void>();
+  readonly #listeners = new Map<Handle, (event?: EventRow) => void>();
 
   constructor(options: RemoteStoreOptions) {
     const channel = (this.#channel = options.channel);
@@ -185,7 +185,7 @@ export class RemoteStore implements ServedStore {
     }
   }
 
-  async #listen(bucket: api.Bucket | undefined, hear: (event: EventRow) => void): Promise<() => void> {
+  async #listen(bucket: api.Bucket | undefined, hear: (event?: EventRow) => void): Promise<() => void> {
     const handle = this.#link.newHandle();
     this.#listeners.set(handle, hear);
     try {

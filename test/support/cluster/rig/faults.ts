@@ -8,6 +8,7 @@ import { until } from '../../pool.js';
 import { kill } from '../../run.js';
 import { relayTo } from './daemon-relay.js';
 import { History, Load, s3ClientOf } from './load.js';
+import { Mover, MOVING_BUCKET } from './mover.js';
 import { NAME, PORTS, Rig, type Host, type RigOptions } from './rig.js';
 
 const BAIT_BYTES = 400_000;
@@ -28,19 +29,20 @@ export class Trial {
   /** The values of the keys with which `pauseLeader` tempts the old leader, and the objects that hold them. */
   readonly #baits = new Map<string, string>();
   readonly #baitObjects: string[] = [];
+  #mover: Mover | undefined;
 
   private constructor(
     private readonly t: Test,
     readonly rig: Rig,
   ) {
-    this.load = new Load(this.history, rig.buckets);
+    this.load = new Load(this.history, rig.buckets.length > 1 ? [...rig.buckets, MOVING_BUCKET] : rig.buckets);
   }
 
-  /** Starts a cluster, and the load through all its nodes. */
+  /** Starts a cluster, and the load through all its nodes. With several partitions, one bucket keeps being split and moved. */
   static async start(t: Test, options: RigOptions = {}): Promise<Trial> {
     const rig = await Rig.start(t, { ...options, imports: ['spy-target', ...(options.imports ?? [])] });
     const trial = new Trial(t, rig);
-    t.teardown(() => trial.load.stop());
+    t.teardown(() => Promise.all([trial.load.stop(), trial.#mover?.stop()]));
     const { history } = trial;
     for (const bucket of rig.buckets)
       for (const key of ['read', 'overwritten', 'deleted']) {
@@ -56,6 +58,10 @@ export class Trial {
         for (const { kind, atMs, objects } of await rig.storeChanges())
           if (kind === 'create' && atMs >= startMs) trial.#baitObjects.push(...objects.filter((object) => object.includes(' segments/')));
       }
+    if (rig.buckets.length > 1) {
+      await rig.ostraka(rig.any(), 'bucket', 'create', NAME, MOVING_BUCKET);
+      trial.#mover = new Mover(rig, history);
+    }
     for (const client of rig.clients()) trial.load.through(client);
     await trial.#progress(rig.hosts);
     return trial;
@@ -179,7 +185,7 @@ export class Trial {
 
   /** Ends the load, and reads every key once more. */
   async finish(): Promise<void> {
-    await this.load.stop();
+    await Promise.all([this.load.stop(), this.#mover?.stop()]);
     await this.history.readAll(this.rig.clients());
     this.t.comment(JSON.stringify(this.history.outcomes));
   }
@@ -190,6 +196,10 @@ export class Trial {
     await this.finish();
     t.same(history.violations(), {}, 'the history of each key is linearizable, so no acknowledged write is lost');
     t.same(history.unexpected, []);
+    if (this.#mover !== undefined) {
+      t.same(this.#mover.mislisted, [], 'no key is listed twice or skipped');
+      t.ok(Object.values(this.#mover.counts).every(Boolean), JSON.stringify(this.#mover.counts));
+    }
     t.ok(
       ['get', 'write', 'delete', 'swap', 'refused'].every((outcome) => (history.outcomes[outcome] ?? 0) > 0),
       'it has every kind of operation',

@@ -1,0 +1,67 @@
+/** Lets a client listen to the events of all partitions of a bucket. It is disconnected whenever it may have missed one. */
+import type { Cancel } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { membersOf } from '../../base/data/bucket-layout.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import type { EventRow, Outbox } from '../../namespace/api/outbox.js';
+import { LISTEN_EVENTS_MAX, LISTEN_IDLE_MS, LISTEN_POLL_MS } from './limits.js';
+import type { RangeContext } from './protocol.js';
+
+/** Collects events for the listeners of other partitions. The outbox bounds their number. */
+export class RemoteListeners {
+  readonly #listeners = new Map<string, { readonly events: EventRow[]; wasAsked: boolean }>();
+  #count = 0;
+
+  constructor(private readonly context: RangeContext) {}
+
+  async add(bucket: Bucket): Promise<string> {
+    const { parts, clock } = this.context;
+    const [id, listener] = [`${parts.epoch}.${this.#count++}`, { events: [] as EventRow[], wasAsked: false }];
+    const stop = await parts.outbox.listen(bucket, (event) => {
+      if (listener.events.length < LISTEN_EVENTS_MAX) listener.events.push(event);
+      else this.#listeners.delete(id);
+    });
+    const stopChecking = repeatEvery(clock, LISTEN_IDLE_MS, () => {
+      if (!listener.wasAsked) for (const end of [stop, stopChecking, () => this.#listeners.delete(id)]) end();
+      listener.wasAsked = false;
+    });
+    this.#listeners.set(id, listener);
+    return id;
+  }
+
+  take(id: string): EventRow[] {
+    const listener = this.#listeners.get(id) ?? refuse('ESTALE', 'the listener has missed events');
+    listener.wasAsked = true;
+    return listener.events.splice(0);
+  }
+}
+
+async function listen(
+  { parts, layouts, call, clock, partition }: RangeContext,
+  bucket: Bucket,
+  hear: (event?: EventRow) => void,
+): Promise<Cancel> {
+  const others = (): number[] =>
+    [layouts.known(bucket.name)].flatMap((layout) => (layout ? membersOf(layout) : [])).filter((each) => each !== partition);
+  const ids = new Map(await Promise.all(others().map(async (each) => [each, await call(each, 'listen', { bucket })] as const)));
+  const stop = await parts.outbox.listen(bucket, hear);
+  const stopPolling = repeatEvery(clock, LISTEN_POLL_MS, async () => {
+    const batches = await Promise.all([...ids].map(([each, id]) => call(each, 'events', id).catch(ignoreFailure)));
+    for (const event of batches.flat()) hear(event);
+    if (others().some((each) => !ids.has(each))) hear();
+  });
+  return () => [stop, stopPolling].forEach((end) => end());
+}
+
+export function wholeOutbox(context: RangeContext): Outbox {
+  const own = context.parts.outbox;
+  return {
+    targets: () => own.targets(),
+    enable: () => own.enable(),
+    setRules: (bucket, change) => own.setRules(bucket, change),
+    replicationStatus: (...version) => own.replicationStatus(...version),
+    awaitsCopy: (...version) => own.awaitsCopy(...version),
+    listen: (bucket, hear) => (bucket === undefined ? own.listen(bucket, hear) : listen(context, bucket, hear)),
+  };
+}
