@@ -26,6 +26,7 @@ import { connectEtcd } from '../cluster/etcd/connect.js';
 import { watchBuckets } from '../cluster/partitions/bucket-map.js';
 import { listenForPeers } from '../cluster/peers/peer-listener.js';
 import { Peers } from '../cluster/peers/peers.js';
+import { watchForDeadLeaders } from '../cluster/registry/dead-leaders.js';
 import { rememberFeatures } from '../cluster/registry/node-features.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import { ReplicaPlacer } from '../cluster/registry/replica-placer.js';
@@ -203,6 +204,7 @@ export class ClusterNode {
     await this.#takeRoles(kv, view, await packageVersion());
     const placer = new ReplicaPlacer(kv, systemClock, self);
     this.#closers.push(
+      watchForDeadLeaders({ kv, view, self, clock: systemClock, log }),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => placer.update(view.failure ? undefined : view.registry).catch(ignoreFailure)),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => rememberFeatures(kv, view.registry, self).catch(ignoreFailure)),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),

@@ -41,6 +41,12 @@ export interface Lease {
   revoke(): Promise<void>;
 }
 
+/** The lease of another process. */
+export interface ForeignLease extends Pick<Lease, 'revoke'> {
+  /** The result is rounded down, and is negative once the lease has ended. */
+  secondsLeft(): Promise<number>;
+}
+
 export interface EndpointStatus {
   readonly url: string;
   /** Why the endpoint gave no answer. The other fields are then null. */
@@ -71,6 +77,7 @@ export interface KeyValueStore {
    */
   watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncIterable<readonly KeyChange[]>;
   grantLease(ttlSeconds: number): Promise<Lease>;
+  leaseOf?(id: string): ForeignLease | undefined;
   /** Discards the history before a revision. It is no error if that was done already. */
   compact(revision: number): Promise<void>;
   /** Returns true if the state at a revision can no longer be read. */

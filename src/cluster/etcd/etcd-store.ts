@@ -2,7 +2,17 @@
 import { Buffer } from 'node:buffer';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
-import type { Condition, EndpointStatus, KeyChange, KeyValueStore, Lease, Operation, Outcome, StoredValue } from '../api/key-value.js';
+import type {
+  Condition,
+  EndpointStatus,
+  ForeignLease,
+  KeyChange,
+  KeyValueStore,
+  Lease,
+  Operation,
+  Outcome,
+  StoredValue,
+} from '../api/key-value.js';
 import { CONFIG_KEY } from '../api/keys.js';
 import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
@@ -96,6 +106,13 @@ export class EtcdStore implements KeyValueStore {
       id,
       ttlSeconds: Number(ttl),
       renew: () => this.#endpoints.run(true, (endpoint, earlier) => this.#renew(endpoint, id, attemptMs(earlier))),
+      revoke: () => this.leaseOf(id).revoke(),
+    };
+  }
+
+  leaseOf(id: string): ForeignLease {
+    return {
+      secondsLeft: async () => Number((await this.#repeatable('Lease/LeaseTimeToLive', { id })).ttl),
       revoke: () => this.#repeatable('Lease/LeaseRevoke', { id }).then(() => undefined, ignoreStale),
     };
   }

@@ -30,6 +30,8 @@ const MESSAGES = `syntax = "proto3";
   message LeaseKeepAliveResponse { int64 ttl = 3; }
   message LeaseRevokeRequest { int64 id = 1; }
   message LeaseRevokeResponse {}
+  message LeaseTimeToLiveRequest { int64 id = 1; }
+  message LeaseTimeToLiveResponse { int64 ttl = 3; }
   message Raised { enum Type { NONE = 0; NOSPACE = 1; CORRUPT = 2; } Type alarm = 2; }
   message AlarmRequest {} // The default action lists the alarms.
   message AlarmResponse { repeated Raised alarms = 2; }
@@ -53,6 +55,7 @@ export interface Responses {
   'Lease/LeaseGrant': { id: string; ttl: string };
   'Lease/LeaseKeepAlive': { ttl: string };
   'Lease/LeaseRevoke': object;
+  'Lease/LeaseTimeToLive': { ttl: string };
   'Maintenance/Alarm': { alarms: { alarm: string | number }[] };
   'Maintenance/Status': { header: { memberId: string }; version: string; dbSize: string; leader: string };
   'Auth/Authenticate': { token: string };

@@ -6,6 +6,7 @@ import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type {
   Condition,
   EndpointStatus,
+  ForeignLease,
   KeyChange,
   KeyValueStore,
   Lease,
@@ -46,6 +47,10 @@ class ForwardingStore implements KeyValueStore {
 
   grantLease(ttlSeconds: number): Promise<Lease> {
     return this.current().grantLease(ttlSeconds);
+  }
+
+  leaseOf(id: string): ForeignLease | undefined {
+    return this.current().leaseOf?.(id);
   }
 
   compact(revision: number): Promise<void> {

@@ -46,7 +46,7 @@ export class NodeSession {
 
   /** Tells the other nodes about this one, unless they know already. */
   async announce(record: AliveRecord): Promise<void> {
-    const value = encodeRecord(record);
+    const value = encodeRecord({ ...record, lease: this.#lease.id });
     if (value.toString() === this.#announced) return;
     this.#announced = '';
     await this.#kv.transact([], [{ put: ALIVE_PREFIX + this.#name, value, lease: this.#lease }]);

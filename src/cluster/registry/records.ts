@@ -41,6 +41,8 @@ export const nodeSchema = v.object({
 export const aliveSchema = v.object({
   pid: integer(1),
   version: v.string(),
+  /** The id of that lease. Release 0.2.0 does not tell it. */
+  lease: v.optional(v.pipe(v.string(), v.regex(/^-?\d+$/))),
   endpoint: v.nullable(v.string()),
   /** The partitions that the node is willing to lead, and of which it has a current replica. */
   upToDate: v.array(integer(0)),

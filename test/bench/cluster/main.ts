@@ -13,6 +13,7 @@ import { kill } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { markdownTable, median } from '../reports/report.js';
 import { BenchClient } from '../s3/client.js';
+import { measureCosts } from './costs.js';
 
 const OBJECT_MIB = 64;
 const OBJECTS = 8;
@@ -22,7 +23,7 @@ const PROBE_MS = 100;
 const PROBES_MAX = 600;
 
 const options = new Command('npm run bench:cluster --')
-  .addOption(new Option('--only <PART>', 'what to measure').choices(['rates', 'failover']))
+  .addOption(new Option('--only <PART>', 'what to measure').choices(['rates', 'failover', 'costs']))
   .addOption(new Option('--stores <KIND>', 'the kind of the stores').choices(['ostraka', 'minio']).default('ostraka'))
   .addOption(new Option('--rounds <N>', 'how often each figure is measured').choices([...'123456789']).default('3'))
   .parse()
@@ -123,10 +124,13 @@ if (lacking !== false) throw new Error(lacking);
 const actions: (() => Promise<void> | void)[] = [];
 try {
   const t: Teardown = { teardown: (action) => actions.unshift(action) };
-  const rig = await Rig.start(t, { stores: options.stores });
-  if (options.only !== 'rates') await measureFailover(rig);
-  await rig.healthy();
-  if (options.only !== 'failover') await compareRates(t, rig);
+  if (options.only === 'costs') print(...(await measureCosts(t)));
+  else {
+    const rig = await Rig.start(t, { stores: options.stores });
+    if (options.only !== 'rates') await measureFailover(rig);
+    await rig.healthy();
+    if (options.only !== 'failover') await compareRates(t, rig);
+  }
 } finally {
   for (const action of actions) await action();
 }

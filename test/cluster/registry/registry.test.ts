@@ -61,6 +61,6 @@ t.test('the registry', { skip: lacksEtcd() }, async (t) => {
   t.same([[...view.registry.nodes.keys()], view.registry.preferred.size], [['b'], 0]);
   t.notSame(view.secret, secret, 'a removed node no longer knows the secret');
 
-  await kv.transact([], [{ put: CONFIG_KEY, value: encodeRecord({ ...view.registry.config, version: 2 }) }]);
+  await kv.transact([], [{ put: CONFIG_KEY, value: encodeRecord({ ...view.registry.config, version: 3 }) }]);
   await t.rejects(readRegistry(kv), { code: 'ENOTSUP' });
 });
