@@ -51,6 +51,9 @@ const RESIGN_MS = 1000;
 /** A daemon that has had too few stores for this long lets another node try. */
 const WITHOUT_STORES_MS = 20_000;
 
+/** A process that has no partition after this time is a standby. */
+const PRELOAD_MS = 500;
+
 /** The daemon serves S3 on a Unix socket. */
 const UNUSED_ADDRESS = { host: '127.0.0.1', port: 0 };
 
@@ -162,7 +165,16 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
 async function awaitAssignment(): Promise<Assignment | undefined> {
   await import('../disk/s3/s3-client.js');
   if (!process.connected) return undefined;
-  const [message] = (await Promise.race([once(process, 'message'), once(process, 'disconnect')])) as unknown[];
+  // Partition 0 would load this code while its first requests wait. A process that is needed at once does without it.
+  const cancel = systemClock.after(PRELOAD_MS, () => {
+    const modules = [
+      import('../frontend/console/server.js'),
+      import('../admin/http/api-server.js'),
+      import('../monitoring/metrics/pool-metrics.js'),
+    ];
+    Promise.all(modules).catch(ignoreFailure);
+  });
+  const [message] = (await Promise.race([once(process, 'message'), once(process, 'disconnect')]).finally(cancel)) as unknown[];
   return message === undefined ? undefined : v.parse(assignmentSchema, message);
 }
 
