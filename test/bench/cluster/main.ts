@@ -9,7 +9,7 @@ import { History } from '../../support/cluster/rig/load.js';
 import { PORTS, Rig, type Host } from '../../support/cluster/rig/rig.js';
 import type { StoreKind } from '../../disk/s3/test-store.js';
 import { sleep, type Teardown } from '../../support/pool.js';
-import { kill } from '../../support/run.js';
+import { kill, run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { markdownTable, median } from '../reports/report.js';
 import { BenchClient } from '../s3/client.js';
@@ -124,8 +124,11 @@ if (lacking !== false) throw new Error(lacking);
 const actions: (() => Promise<void> | void)[] = [];
 try {
   const t: Teardown = { teardown: (action) => actions.unshift(action) };
-  if (options.only === 'costs') print(...(await measureCosts(t)));
-  else {
+  if (options.only === 'costs') {
+    // The network namespace of this process is new.
+    await run('ip', ['link', 'set', 'lo', 'up']);
+    print(...(await measureCosts(t)));
+  } else {
     const rig = await Rig.start(t, { stores: options.stores });
     if (options.only !== 'rates') await measureFailover(rig);
     await rig.healthy();

@@ -65,6 +65,18 @@ else {
     t.same(await verify(), [{}, []]);
   });
 
+  await t.test('a bucket moves between the etcds under load, and back', async (t) => {
+    const load = new Load(history, ['first']);
+    t.teardown(() => load.stop());
+    load.through(client);
+    for (const to of ['1', '0']) {
+      await load.progress([client], 5);
+      await one.ostraka(['bucket', 'move', CLUSTER, 'first', '--to', to]);
+    }
+    await load.stop();
+    t.same(await verify(), [{}, []]);
+  });
+
   await t.test('the further etcd is full', async (t) => {
     const guest = await newClient('guest', [one]);
     const list = () => guest.client.send(new ListObjectsV2Command({ Bucket: 'second' }));
