@@ -115,11 +115,19 @@ export class DirectStores {
     if (records.length < location.k) return false;
     const hedging: Hedging = (hurry) => this.options.clock.after(STORE_TIMEOUT_MS_MIN, hurry);
     const failures = await this.#stripeIo.fetch(geometryOf(location), records, offset, out, hedging).catch(async (thrown: unknown) => {
-      // The error does not say whether the blob is lost or the stores are out of reach.
-      await allSettled(records.map((record) => this.#checkSegment(source, record)));
+      // The error does not say whether the records are gone or the stores are out of reach.
+      await allSettled(records.map((record) => this.#probe(record)));
       throw thrown;
     });
-    for (const { shard, error } of failures) if (UNREACHABLE.has(error.code)) this.#avoid(addressOf(source, shard), error.message);
+    for (const { shard, error } of failures)
+      if (error.code === 'ETIME')
+        void this.#probe(
+          must(
+            records.find((record) => record.shard === shard),
+            'it was asked for',
+          ),
+        );
+      else if (UNREACHABLE.has(error.code)) this.#avoid(addressOf(source, shard), error.message);
     return failures.every(({ error }) => UNREACHABLE.has(error.code));
   }
 
@@ -150,6 +158,11 @@ export class DirectStores {
         else if (ticks >= STORE_TIMEOUT_FACTOR * (othersTicks + 1) - 1)
           for (const shard of store.late()) this.#avoid(addressOf(places, shard), 'it is much slower than the others');
       });
+  }
+
+  /** Avoids the record's store if it fails a small request. One that is only busy, or lacks the record, stays in use. */
+  async #probe({ file }: ShardRecord): Promise<void> {
+    await file.read(0, SEGMENT_HEADER_BYTES).catch((thrown: unknown) => this.#avoid(file.disk.directory, asOperatingError(thrown).message));
   }
 
   /** An address may lead elsewhere on this machine than on the owner's, and what is written there would be lost. */

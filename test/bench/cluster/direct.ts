@@ -1,15 +1,18 @@
 /**
  * Measures the leader's share of the processor time of large requests that another node receives. Each node counts with all its processes.
- * The stores, etcd and the client do not count.
+ * The stores, etcd and the client do not count. An idle node has a cost too, which weighs the more the slower the run is.
  */
 import { Command } from 'commander';
 import { MiB } from '../../../src/base/limits.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { sleep } from '../../support/pool.js';
 import { markdownTable } from '../reports/report.js';
 import { BenchClient } from '../s3/client.js';
 import { ProcessorMeter } from '../s3/usage.js';
 
 const PARALLEL = 4;
+const IDLE_MS = 10_000;
+const share = (part: number, rest: number): string => `${((100 * part) / (part + rest)).toFixed(1)}%`;
 const options = new Command('node dist/test/bench/cluster/direct.js')
   .option('--sizes <MIB...>', 'the sizes of the objects', ['8', '64', '256'])
   .option('--total <MIB>', 'the data for each figure', '1024')
@@ -34,17 +37,24 @@ try {
   const client = new BenchClient(Number(new URL(receiver.endpoint).port), { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
   actions.unshift(() => client.close());
   await client.createBucket('bench');
-  for (const verb of ['put', 'get'] as const) await transfer(client, verb, 'warm-up', 8, 256);
+  for (const verb of ['put', 'get'] as const) await transfer(client, verb, 'warm-up', 8, Number(options.total) / 2);
   const [totalMib, rows] = [Number(options.total), [] as string[][]];
+  const measure = async (act: () => Promise<void>): Promise<{ led: number; received: number; ms: number }> => {
+    const startMs = performance.now();
+    const [[, received], led] = await new ProcessorMeter(leader.folder).measure(() => new ProcessorMeter(receiver.folder).measure(act));
+    return { led: led.all / 1000, received: received.all / 1000, ms: performance.now() - startMs };
+  };
+  const idle = await measure(() => sleep(IDLE_MS));
   for (const size of options.sizes)
     for (const verb of ['put', 'get'] as const) {
-      const [[, received], led] = await new ProcessorMeter(leader.folder).measure(() =>
-        new ProcessorMeter(receiver.folder).measure(() => transfer(client, verb, size, Number(size), totalMib)),
-      );
-      const times = [led, received].map(({ all }) => (all / 1000 / totalMib).toFixed(2));
-      rows.push([`${verb.toUpperCase()} ${size} MiB`, ...times, `${((100 * led.all) / (led.all + received.all)).toFixed(1)}%`]);
+      const { led, received, ms } = await measure(() => transfer(client, verb, size, Number(size), totalMib));
+      const net = share(led - (idle.led * ms) / idle.ms, received - (idle.received * ms) / idle.ms);
+      const times = [led, received].map((each) => (each / totalMib).toFixed(2));
+      rows.push([`${verb.toUpperCase()} ${size} MiB`, ((1000 * totalMib) / ms).toFixed(0), ...times, share(led, received), net]);
+      process.stderr.write(`${rows.at(-1)?.join(' ')}\n`);
     }
-  process.stdout.write(`${markdownTable([`2+1, ${PARALLEL} at a time`, 'leader, ms per MiB', 'receiver', "leader's share"], rows)}\n`);
+  const head = [`2+1, ${PARALLEL} at a time`, 'MiB/s', 'leader, ms per MiB', 'receiver', "leader's share", 'without idle cost'];
+  process.stdout.write(`${markdownTable(head, rows)}\n`);
 } finally {
   for (const action of actions) await action();
 }

@@ -60,8 +60,9 @@ t.test('damage reaches heal, a lost object is an error, and a missing shard is r
   await rig.get('a', data);
   await until('the shard is healed', async () => first().length === 1 && (await endangered(rig)) === 0);
   t.equal(await rig.get('a', data), data.length);
-  for (const object of objects()) object.fill(0, 4096, 5000);
+  for (const store of rig.partition.stores.all.values()) for (const key of store.keys('segments/')) store.objects.delete(key);
   await t.rejects(rig.get('a', data), { name: 'InternalError' });
+  t.notMatch(rig.partition.logged.join(), 'avoid a store');
   await rig.s3.deleteObject({ Bucket, Key: 'a' });
   await until('it is gone', async () => (await endangered(rig)) === 0);
 

@@ -1,0 +1,46 @@
+/** A node starts its transfer workers when it needs them, and replaces one that dies or hangs. */
+import { join } from 'node:path';
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { systemClock } from '../../../src/base/async/clock.js';
+import { TRANSFER_PAUSE_MS } from '../../../src/cluster/routing/limits.js';
+import { TransferWorkers } from '../../../src/cluster/routing/transfer-workers.js';
+import { channelOver, type TransferCalls } from '../../../src/frontend/s3/direct/protocol.js';
+import { SILENCE_CHECK_MS } from '../../../src/frontend/s3/workers/limits.js';
+import type { LaunchedWorker } from '../../../src/frontend/s3/workers/worker-process.js';
+import { launchWorker } from '../../../src/process/launch-worker.js';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { ManualClock } from '../../disk/manual-clock.js';
+
+t.test('transfer workers', async (t) => {
+  const [folder, clock] = [await mkdtemp(join(tmpdir(), 'ostraka-')), new ManualClock()];
+  const [children, logged] = [[] as LaunchedWorker[], [] as string[]];
+  const workers = new TransferWorkers({
+    workersMax: 1,
+    leads: (partition) => partition === 1,
+    socketOf: (number) => join(folder, `${number}`),
+    launch: async (listener) => (children[children.length] = await launchWorker('transfer', 'test', [listener])),
+    clock,
+    log: (_level, message) => logged.push(message),
+  });
+  t.teardown(() => workers.close().then(() => rm(folder, { recursive: true })));
+  t.same([workers.offers(0), workers.offers(1), children.length], [true, false, 0]);
+  const nothing = { start: 0, end: 0, sealed: undefined };
+  for (const [signal, cause] of [
+    ['SIGKILL', 'SIGKILL'],
+    ['SIGSTOP', 'it did not respond'],
+  ] as const) {
+    const { control, body } = await workers.open(0);
+    const channel = channelOver<TransferCalls>(control, systemClock);
+    t.ok(await channel.call('download', nothing));
+    process.kill(must(children.at(-1), 'a worker runs').pid, signal);
+    for (; logged.length === 0; await systemClock.sleep(5)) if (signal === 'SIGSTOP') await clock.advance(SILENCE_CHECK_MS);
+    t.match(logged.pop(), cause);
+    await t.rejects(channel.call('download', nothing), { code: 'ECONNRESET' });
+    body.destroy();
+    t.notOk(workers.offers(0));
+    await clock.advance(TRANSFER_PAUSE_MS);
+    t.ok(workers.offers(0));
+  }
+});
