@@ -4,7 +4,7 @@
  */
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
-import { isSplit, membersOf, wholeLayout, type Layout } from '../../base/data/bucket-layout.js';
+import { holdersOf, isSplit, wholeLayout, type Layout } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { toMs } from '../../namespace/api/locks.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
@@ -32,7 +32,7 @@ export interface LayoutsOptions {
 const changedMeanwhile = (name: string): never => refuse('EAGAIN', `the layout of the bucket "${name}" has changed meanwhile`);
 
 export class Layouts {
-  /** The names of the split buckets that this partition needs. */
+  /** The names of the split buckets of which this partition may have a copy. */
   readonly shared = new Set<string>();
   /** The newest entry of each bucket whose layout has concerned this leader. */
   readonly #newest = new Map<string, Entry>();
@@ -86,7 +86,7 @@ export class Layouts {
     const entry = newest.revision < read.revision ? read : newest;
     const { layout } = entry;
     const before = bucket && splitBuckets.layoutOf(bucket.directory);
-    const isShared = isSplit(layout) && membersOf(layout).includes(partition);
+    const isShared = isSplit(layout) && holdersOf(layout).includes(partition);
     this.shared[isShared ? 'add' : 'delete'](name);
     if (isShared || before !== undefined || this.#newest.has(name)) this.#newest.set(name, entry);
     const isOrdinary = before === undefined && !isSplit(layout);

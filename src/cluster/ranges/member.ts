@@ -42,7 +42,7 @@ export class Member {
     return {
       admit: ({ name, classes, isNew }) => checkDecided(context).then(() => copies.admit(name, classes, isNew)),
       describe: (caller) => this.#describe(caller),
-      follow: (name) => layouts.read(name).then(() => this.follow(name)),
+      follow: (name) => layouts.read(name).then(() => this.follow(name, true)),
       checkVersioning: async (name) => {
         const bucket = parts.objects.buckets.get(name);
         if (bucket !== undefined) await parts.objects.buckets.prepared(bucket, { ...bucket, versioning: 'enabled' }, async () => undefined);
@@ -79,11 +79,19 @@ export class Member {
       parts.metadataStore.quotas.elsewhere.set(bucket.directory, sum([...usages.values()]));
     }
     const elsewhere = sum([this.#usage(name), ...[...usages].flatMap(([each, used]) => (each === caller ? [] : used))]);
-    return { ...copies.describe(bucket), elsewhere, generation: layout.generation };
+    return {
+      ...copies.describe(bucket),
+      elsewhere,
+      generation: layout.generation,
+      isUndecided: (await undecidedEpoch(parts.metadataStore.index)) > 0,
+    };
   }
 
-  /** Brings this partition's copy up to date. It asks instead of being told, so a replaced primary cannot set it back. */
-  follow(name: string): Promise<void> {
+  /**
+   * Brings this partition's copy up to date. It asks for the settings, so a replaced primary cannot set them back.
+   * @param isWanted the primary has asked for this; otherwise those of an index that may have gone back are ignored (I14)
+   */
+  follow(name: string, isWanted = false): Promise<void> {
     const { parts, layouts, copies, call, partition } = this.context;
     return this.#receiving.run(name, async () => {
       const layout = layouts.known(name);
@@ -95,7 +103,7 @@ export class Member {
       if (shared === undefined || layouts.known(name)?.primary !== layout.primary) return;
       const bucket = localBucket(this.context, name);
       parts.metadataStore.quotas.elsewhere.set(bucket.directory, shared.elsewhere);
-      await copies.update(bucket, shared);
+      if (isWanted || !shared.isUndecided) await copies.update(bucket, shared);
     });
   }
 

@@ -3,17 +3,7 @@
  * and each step follows from that entry, so the next leader continues it.
  */
 import { must } from '../../base/assert.js';
-import {
-  ALL_KEYS,
-  holdersOf,
-  isSplit,
-  membersOf,
-  rangeOf,
-  rangesOf,
-  reassigned,
-  type KeySpan,
-  type Layout,
-} from '../../base/data/bucket-layout.js';
+import { ALL_KEYS, holdersOf, isSplit, rangeOf, rangesOf, reassigned, type KeySpan, type Layout } from '../../base/data/bucket-layout.js';
 import { asOperatingError, refuse, type OperatingError } from '../../base/errors.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
@@ -54,7 +44,7 @@ export class Primary implements BucketSharing {
   change<T>({ name }: Bucket, commit: () => Promise<T>, startsVersioning: boolean): Promise<T> {
     return this.#locks.run(name, async () => {
       if (!this.#isSplit(name)) return commit();
-      const others = membersOf((await this.#entry(name)).layout).slice(1);
+      const others = holdersOf((await this.#entry(name)).layout).slice(1);
       if (startsVersioning) await this.#tell(others, 'checkVersioning', name);
       const result = await commit();
       await this.#tell(others, 'follow', name);
@@ -117,8 +107,7 @@ export class Primary implements BucketSharing {
       if (reassigned(layout, move, to).length > RANGES_MAX) refuse('E2BIG', `a bucket has at most ${RANGES_MAX} ranges`);
       await checkDecided(this.context);
       await call(to, 'admit', { name, classes: parts.objects.classes.names(), isNew: !holdersOf(layout).includes(to) });
-      await copies.release(localBucket(this.context, name));
-      return layouts.change(await this.#entry(name), { move });
+      return copies.release(localBucket(this.context, name), layout, async () => layouts.change(await this.#entry(name), { move }));
     });
   }
 
@@ -147,6 +136,7 @@ export class Primary implements BucketSharing {
     const { layout } = await layouts.read(name);
     const [{ move }, next] = [layout, nextToMove(layout)];
     if (move === undefined || layout.primary !== partition) return false;
+    await checkDecided(this.context);
     if (next === undefined) await (rangesOf(layout, partition).length === 0 ? this.#resign(layout) : this.#end(layout));
     else {
       await this.#unlessChanged(layout, async () => {

@@ -29,7 +29,7 @@ export interface MoveCalls {
     readonly name: string;
     readonly partition: number;
     readonly usage: Usage;
-  }): Promise<(SharedBucket & { readonly elsewhere: Usage; readonly generation: number }) | undefined>;
+  }): Promise<(SharedBucket & { readonly elsewhere: Usage; readonly generation: number; readonly isUndecided: boolean }) | undefined>;
   /** Makes the partition read the layout, and copy the primary's settings. */
   follow(name: string): Promise<void>;
   /** @throws ObjectError InvalidBucketState if the partition's files cannot have versions */

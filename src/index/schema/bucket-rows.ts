@@ -115,20 +115,26 @@ export interface LayoutRow {
   /** The number of this partition. */
   readonly partition: number;
   readonly layout: Layout;
+  /** The counter of inode numbers when the partition last gained keys. A snapshot with a lower id lacks those. */
+  readonly arrivedAt: number;
 }
 
 export const layoutKey = (directory: number): Buffer => keyOf(TABLES.layout).number(directory).end();
 
-export function encodeLayoutRow({ partition, layout }: LayoutRow): Buffer {
-  return writer.reset().u8(VERSION).varint(partition).text(JSON.stringify(layout)).copy();
+export function encodeLayoutRow({ partition, arrivedAt, layout }: LayoutRow): Buffer {
+  return writer.reset().u8(VERSION).varint(partition).varint(arrivedAt).text(JSON.stringify(layout)).copy();
 }
 
 /** @throws DecodeError */
 export function decodeLayoutRow({ key, value }: Row): LayoutRow {
   return decodeRow(value, 'layout', (reader) => {
-    const [partition, parsed] = [reader.varint(), v.safeParse(v.pipe(v.string(), v.parseJson(), layoutSchema), reader.text())];
+    const [partition, arrivedAt, parsed] = [
+      reader.varint(),
+      reader.varint(),
+      v.safeParse(v.pipe(v.string(), v.parseJson(), layoutSchema), reader.text()),
+    ];
     if (!parsed.success) throw new DecodeError('the layout row is not valid');
-    return { directory: parseNumberKey(key), partition, layout: parsed.output };
+    return { directory: parseNumberKey(key), partition, arrivedAt, layout: parsed.output };
   });
 }
 

@@ -127,7 +127,8 @@ export class PoolObjects implements api.ObjectStore {
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.layout, CHANGE_STEP_ROWS), clock))
       for (const row of rows)
         try {
-          const { directory, layout, partition } = decodeLayoutRow(row);
+          const { directory, layout, partition, arrivedAt } = decodeLayoutRow(row);
+          metadataStore.splitBuckets.arrivals.set(directory, arrivedAt);
           if (metadataStore.buckets.has(directory)) metadataStore.splitBuckets.setLayout(directory, layout, partition);
         } catch (error) {
           metadataStore.skipDamaged('the layout of a bucket', error);

@@ -1,6 +1,6 @@
 /** Creates, updates and removes this partition's copy of a split bucket, and stores its layout. */
 import { isDeepStrictEqual } from 'node:util';
-import { covers, rangesOf, type Layout } from '../../base/data/bucket-layout.js';
+import { gapsOf, intersection, overlaps, rangesOf, type Layout } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
@@ -10,7 +10,7 @@ import { ACCESS_SETTINGS, aclIdOf } from '../api/access-settings.js';
 import type { Bucket } from '../api/object-store.js';
 import { REPLICATION_SETTING, rulesOf } from '../api/outbox.js';
 import { BUCKETS_MAX } from '../limits.js';
-import { ESCAPED_KEYS_DIRECTORY } from '../objects/keys.js';
+import { ESCAPED_KEYS_DIRECTORY, isText, toBytes, toText } from '../objects/keys.js';
 import { nameOf } from '../transactions/entry-names.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { bucketAround } from '../tree/bucket-directories.js';
@@ -32,8 +32,22 @@ export class BucketCopies {
     return { bucket, quota: limitsOf(this.parts, bucket.directory) };
   }
 
-  /** Precedes a move of the bucket's keys. @throws OperatingError if they cannot leave */
-  async release(given: Bucket): Promise<void> {
+  /** Runs `start`, which begins a move, once no mount can write to the bucket. @throws OperatingError if its keys cannot leave */
+  async release<T>(bucket: Bucket, layout: Layout, start: () => Promise<T>): Promise<T> {
+    const [{ splitBuckets }, top] = [this.parts.metadataStore, bucket.directory];
+    const setStarting = (is: boolean): void => {
+      splitBuckets.starting[is ? 'add' : 'delete'](top);
+      if (this.parts.metadataStore.buckets.has(top)) splitBuckets.setLayout(top, splitBuckets.layoutOf(top) ?? layout, this.partition);
+    };
+    try {
+      await this.#prepare(bucket, () => setStarting(true));
+      return await start();
+    } finally {
+      if (splitBuckets.starting.has(top)) setStarting(false);
+    }
+  }
+
+  async #prepare(given: Bucket, onCommit: () => void): Promise<void> {
     const { metadataStore, activeInodes, objects } = this.parts;
     const { name, directory: top } = given;
     await objects.changes.first('bucket-ranges', async (change) => {
@@ -46,6 +60,7 @@ export class BucketCopies {
       for (const { ino, row } of activeInodes.all())
         if (activeInodes.mayBeDirty(ino) && (await isInside(row.parent)))
           refuse('EBUSY', `a mount has a file of the bucket "${name}" open for writing`, 'Stop the programs that write there.');
+      change.onCommit(onCommit);
       const bucket = objects.changes.checkBucket(given);
       objects.buckets.putIn(change, { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.aclId, aclIdOf(bucket)) });
     });
@@ -78,7 +93,7 @@ export class BucketCopies {
       await this.#checkRoom(change, bucket.name);
       const made = await makeDirectory(change, { parent: ROOT_INO, name: bucket.name }, { uid: 0, gid: 0 }, now);
       change.putInode(changedInode(made, { mode: made.mode & ~0o077 }));
-      change.put(layoutKey(made.ino), encodeLayoutRow({ directory: made.ino, partition, layout }));
+      change.put(layoutKey(made.ino), encodeLayoutRow({ directory: made.ino, partition, layout, arrivedAt: made.ino }));
       change.onCommit(() => metadataStore.splitBuckets.setLayout(made.ino, layout, partition));
       return objects.buckets.putIn(change, { ...bucket, directory: made.ino });
     });
@@ -86,7 +101,9 @@ export class BucketCopies {
 
   async update(own: Bucket, { bucket, quota }: SharedBucket): Promise<void> {
     const { objects, quotas } = this.parts;
-    const wanted = { ...bucket, directory: own.directory };
+    // Versioning and Object Lock never end, although a primary's index can go back to before them.
+    const lasting = own.objectLock ? ({ versioning: 'enabled', objectLock: true } as const) : undefined;
+    const wanted = { ...(own.versioning && { versioning: own.versioning }), ...bucket, ...lasting, directory: own.directory };
     const write = async (change: MetadataTransaction): Promise<void> => {
       if (own.settings.get(REPLICATION_SETTING) !== wanted.settings.get(REPLICATION_SETTING)) this.#scan(change, wanted);
       objects.buckets.putIn(change, wanted);
@@ -97,11 +114,18 @@ export class BucketCopies {
     else await quotas.set(own.directory, { bytesMax: quota.bytesMax ?? null, inodesMax: quota.inodesMax ?? null });
   }
 
-  /** Has replication search the bucket for versions that lack a copy. */
-  #scan(change: MetadataTransaction, bucket: Bucket): void {
+  /** Has replication search the keys from `start` on for versions that lack a copy. A running search keeps what it has not reached. */
+  #scan(change: MetadataTransaction, bucket: Bucket, start = ''): void {
     const queues = this.parts.outbox.queuesIn(change);
-    for (const { target, enabled } of rulesOf(bucket).replication)
-      if (enabled && queues.get(target) !== undefined) queues.beginScan(target);
+    // A scan begins after a key, which must be text.
+    let after = start.slice(0, -1);
+    while (!isText(after)) after = after.slice(0, -1);
+    for (const { target: name, enabled } of rulesOf(bucket).replication) {
+      const target = enabled ? queues.get(name)?.target : undefined;
+      if (target === undefined) continue;
+      const position = target.scan !== undefined && toBytes(target.scan.after) <= after ? target.scan : { after: toText(after) };
+      queues.update(name, { scan: { ...position, serial: change.newIno() } });
+    }
     queues.finish();
   }
 
@@ -113,13 +137,18 @@ export class BucketCopies {
       const bucket = objects.buckets.get(name);
       const layout = bucket && metadataStore.splitBuckets.layoutOf(bucket.directory);
       if (bucket === undefined || layout === undefined) return;
-      const [key, row] = [layoutKey(bucket.directory), encodeLayoutRow({ directory: bucket.directory, partition, layout })];
+      const key = layoutKey(bucket.directory);
       const value = await change.get(key);
-      if (value?.equals(row) === true) return;
-      change.put(key, row);
-      const before = rangesOf(value === undefined ? layout : decodeLayoutRow({ key, value }).layout, partition);
-      // The queues of the other partition have named the pending versions of the keys that have arrived.
-      if (rangesOf(layout, partition).some((range) => !before.some((old) => covers(old, range)))) this.#scan(change, bucket);
+      const old = value && decodeLayoutRow({ key, value });
+      if (old?.layout.generation === layout.generation) return;
+      const [gained] = gapsOf(old?.layout ?? layout, partition).flatMap((gap) =>
+        rangesOf(layout, partition).flatMap((range) => (overlaps(gap, range) ? intersection(gap, range) : [])),
+      );
+      const arrivedAt = gained === undefined ? (old?.arrivedAt ?? 0) : change.counters.nextIno;
+      change.put(key, encodeLayoutRow({ directory: bucket.directory, partition, layout, arrivedAt }));
+      change.onCommit(() => void metadataStore.splitBuckets.arrivals.set(bucket.directory, arrivedAt));
+      // Only the queues of the other partition have named the pending versions of these keys.
+      if (gained !== undefined) this.#scan(change, bucket, gained.start);
     });
   }
 

@@ -215,6 +215,7 @@ export class RecordStep {
 
   async #version({ row, inode }: RecordOf<'version'>): Promise<void> {
     const [{ change }, top] = [this, this.#top];
+    if (this.move.bucket.versioning === undefined) refuse('EINVAL', 'the keys have older versions, so the bucket needs versioning');
     const { parents } = await walk(change, top, pathOf(top, row.key) ?? escapedPathOf(row.key));
     const ino = inode === undefined ? 0 : await this.#hide(inode, row.key, parents.at(-1) ?? top);
     putVersion(change, { ...row, bucket: top, ino });

@@ -7,7 +7,7 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { INODE_HAD_NAMES, ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodePart, partRange, partsIdOf } from '../../index/schema/object-rows.js';
 import { replicationKey } from '../../index/schema/outbox-rows.js';
 import { ACCESS_ACL } from '../api/acl.js';
@@ -15,13 +15,14 @@ import type { HeldBlobs } from '../api/loans.js';
 import { isDirectory, isRegular } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
-import { ESCAPED_KEYS_DIRECTORY, escapedPathOf } from '../objects/keys.js';
+import { walk } from '../objects/key-lookup.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, toText } from '../objects/keys.js';
 import { isMetadata } from '../objects/metadata.js';
 import { readReplication } from '../outbox/emitter.js';
 import { attributesOf, xattrsOf } from '../replicas/node-attributes.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { isOrdinaryPath } from '../tree/private-paths.js';
-import { blobsOf, type RangeParts } from './parts.js';
+import { blobsOf, moveStep, type RangeParts } from './parts.js';
 import { bytesOf, PRESENT_GENERATION, type Limits, type MovedInode, type MovedRecord } from './records.js';
 import { SpanRows } from './span-rows.js';
 
@@ -48,8 +49,6 @@ export class ExtentReader {
     const { metadataStore } = this.parts;
     for (let start = 0; start < row.size && isRegular(row.mode);) {
       const run = await metadataStore.exclusively(async () => {
-        // A hard link outside the bucket stays writable.
-        if ((await metadataStore.inode(row.ino))?.changes !== row.changes) refuse('EAGAIN', 'a file has changed while it was being moved');
         const found = await this.live.extents(row, { start, end: row.size });
         for (const blob of blobsOf(found.extents)) if ((await metadataStore.locations.find(blob)) === undefined) this.#lost.add(blob);
         return found;
@@ -143,7 +142,21 @@ export class SpanReader {
     return this.#inode(row);
   }
 
-  async *#named(path: string, row: InodeRow): Records {
+  /** The guard finds a file's bucket through its row, which for a hard link may lead elsewhere. This makes it lead to `path`. */
+  async #guarded(path: string, found: InodeRow): Promise<InodeRow> {
+    const { metadataStore, activeInodes } = this.parts;
+    if ((await metadataStore.splitBuckets.of(found)) === this.top) return found;
+    return moveStep(this.parts, async (change) => {
+      if (activeInodes.mayBeDirty(found.ino)) refuse('EBUSY', `a mount has ${JSON.stringify(toText(path))} open for writing`);
+      const { parents, entry } = await walk(change, this.top, path.split('/'));
+      const row = changedInode(await this.#row(found.ino), { parent: parents.at(-1), cookie: found.links > 1 ? 0 : entry?.cookie });
+      change.putInode(row);
+      return row;
+    });
+  }
+
+  async *#named(path: string, found: InodeRow): Records {
+    const row = await this.#guarded(path, found);
     const linked = row.links > 1 || (row.flags & INODE_HAD_NAMES) !== 0 ? row.ino : undefined;
     yield { kind: 'name', path, inode: yield* this.#file(row), linked };
   }

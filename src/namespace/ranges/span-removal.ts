@@ -29,7 +29,8 @@ export async function removeEntry(parts: RangeParts, change: MetadataTransaction
   const left = await new ReplicaLinks(parts, change, top, 0).remove(row, place);
   if (isDirectory(row.mode)) await parts.activeInodes.remove(change, left);
   else if (left.links === 0) await parts.activeInodes.unlinked(change, left);
-  else change.putInode(changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
+  // Without a cookie, the row may lead here only for the sake of the move, and its other names must become writable again.
+  else change.putInode(changedInode(left, { flags: left.flags | INODE_HAD_NAMES, parent: row.cookie === 0 ? 0 : left.parent }));
   if (row.quota === row.ino) change.onCommit(() => parts.quotas.resume());
   return true;
 }

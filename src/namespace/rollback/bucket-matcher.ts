@@ -65,7 +65,7 @@ export class BucketMatcher {
       await run.pause();
       const path = await pathOfDirectory(paths, live.directory);
       if (path === undefined || !(startsWith(path, top) || startsWith(top, path))) continue;
-      if ((await ancestors(metadataStore, live.directory)).some((ino) => metadataStore.isReadOnlyTree(ino))) continue;
+      if ((await ancestors(metadataStore, live.directory)).some((ino) => metadataStore.isSparedByRollback(ino, run.snapshot.id))) continue;
       const named = this.#savedByName.get(live.name);
       const oldPath = named && (await pathOfDirectory(run.paths, named.directory));
       const movesBack = named?.directory === live.directory && startsWith(path, top) && startsWith(oldPath ?? [], top);

@@ -120,7 +120,9 @@ export class EntryEditor {
   /** Returns true if a replica or a bucket with versioning holds the directory, or is the directory. */
   #isEnclosed(above: readonly Ino[]): boolean {
     const { metadataStore } = this.run.parts;
-    return above.some((ino) => metadataStore.isReadOnlyTree(ino) || metadataStore.buckets.get(ino)?.versioning !== undefined);
+    return above.some(
+      (ino) => metadataStore.isSparedByRollback(ino, this.run.snapshot.id) || metadataStore.buckets.get(ino)?.versioning !== undefined,
+    );
   }
 
   /** Moves the source's own inode back from its present name. Returns false if that is not possible, so that a copy is needed. */

@@ -12,13 +12,13 @@ import type { Path } from '../snapshots/restore-run.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { checkName } from '../tree/directories.js';
-import { checkWritablePath } from '../tree/replica-directories.js';
+import { checkWritablePath, descend } from '../tree/replica-directories.js';
 import { BucketMatcher } from './bucket-matcher.js';
 import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
 import { EntryEditor, type Surroundings } from './entry-editor.js';
 import { InodeMatcher } from './inode-matcher.js';
 import { KeyHistories } from './key-histories.js';
-import { RollbackRun, type RollbackParts } from './rollback-run.js';
+import { ancestors, RollbackRun, type RollbackParts } from './rollback-run.js';
 import { OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
 
 type PoolRollbacksOptions = RollbackParts & { readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'> };
@@ -41,6 +41,13 @@ export class PoolRollbacks implements Rollbacks {
     if (!snapshot.full && metadataStore.buckets.size > 0)
       refuse('ENOTSUP', 'an earlier release took the snapshot, so it holds no buckets or versions', 'Use "ostraka snapshot restore".');
     await checkWritablePath(metadataStore, path);
+    const { directory: deepest } = await descend(metadataStore, ROOT_INO, path);
+    if ((await ancestors(metadataStore, deepest)).some((ino) => metadataStore.isSparedByRollback(ino, snapshot.id)))
+      refuse(
+        'EINVAL',
+        'the bucket has gained keys from another partition since the snapshot',
+        'Use "ostraka snapshot restore", which deletes nothing.',
+      );
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
     let [old, live]: [Ino, Ino | undefined] = [ROOT_INO, ROOT_INO];
     for (const name of path) {

@@ -146,12 +146,13 @@ export class TreeMatcher {
   }
 
   #isReplica(row: InodeRow | undefined): boolean {
-    return row !== undefined && this.run.parts.metadataStore.isReadOnlyTree(row.ino);
+    return row !== undefined && this.run.parts.metadataStore.isSparedByRollback(row.ino, this.run.snapshot.id);
   }
 
   /** A replica is reported in the second pass, which reaches it once. */
   #leaveReplica({ path }: Place): false {
-    if (!this.#isFirstPass) this.run.omit(path, 'path', 'the directory is a replica or a split bucket, and so read-only');
+    if (!this.#isFirstPass)
+      this.run.omit(path, 'path', 'the directory is a replica, or a bucket whose keys are or were in another partition');
     return false;
   }
 

@@ -169,6 +169,11 @@ export class MetadataStore {
     return (this.replicas.get(directory) ?? this.splitBuckets.get(directory)) !== undefined;
   }
 
+  /** A rollback also spares a bucket that has gained keys from another partition since its snapshot, which would all count as newer. */
+  isSparedByRollback(directory: number, snapshot: number): boolean {
+    return this.isReadOnlyTree(directory) || snapshot < (this.splitBuckets.arrivals.get(directory) ?? 0);
+  }
+
   get hasOutbox(): boolean {
     return this.features.has('outbox');
   }

@@ -14,6 +14,10 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
   readonly copying = new Set<{ readonly directory: number; readonly key: string }>();
   /** Counts the files that a move has put into `.s3-keys`. A listing can miss a key that goes there. */
   displacements = 0;
+  /** The buckets whose move is about to begin. */
+  readonly starting = new Set<number>();
+  /** See `LayoutRow.arrivedAt`. */
+  readonly arrivals = new Map<number, number>();
   /** By the directories of the buckets. A bucket that has moved as a whole keeps its entry. */
   readonly #layouts = new Map<number, { readonly layout: Layout; readonly own: readonly KeySpan[] }>();
   readonly #frozen = new Map<number, { readonly span: KeySpan; readonly stage: KeyUse }>();
@@ -38,11 +42,12 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
   /** @param partition the number of this partition */
   setLayout(directory: number, layout: Layout, partition: number): void {
     this.#layouts.set(directory, { layout, own: rangesOf(layout, partition) });
-    this.set(directory, isSplit(layout) ? layout : undefined);
+    this.set(directory, isSplit(layout) || this.starting.has(directory) ? layout : undefined);
   }
 
   forget(directory: number): void {
     this.#layouts.delete(directory);
+    this.arrivals.delete(directory);
     this.set(directory, undefined);
   }
 

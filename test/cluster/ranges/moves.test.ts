@@ -3,7 +3,9 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { prefixEnd } from '../../../src/cluster/api/key-value.js';
 import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
+import { finishRestore } from '../../../src/durability/recover/restore.js';
 import { isDirectory } from '../../../src/namespace/api/modes.js';
+import type { Snapshot } from '../../../src/namespace/api/snapshots.js';
 import { codeOf } from '../../frontend/s3/operations/fixture.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { ARCHIVE } from '../../namespace/classes/fixture.js';
@@ -271,4 +273,52 @@ test('a listener hears all partitions, and learns when it may have missed an eve
   await until(() => heard.has(undefined));
   stop();
   t.same([...heard], ['a', 'z', undefined]);
+});
+
+test('a rollback spares the keys that were in another partition', async (t, rig) => {
+  const { snapshots, rollbacks } = rig.pool(0).namespace;
+  const rollBack = (snapshot: Snapshot, path: string[]) => rollbacks.run(snapshot, path, { presentName: `before-${snapshot.name}` });
+  await rig.at(0).put('z');
+  await rig.split('m', 1);
+  const [whileSplit] = await Promise.all([0, 1].map((each) => rig.pool(each).namespace.snapshots.create('split')));
+  await rig.move(0);
+  const joined = await snapshots.create('joined');
+  await rig.at(0).put('newer');
+  await rollBack(must(whileSplit, 'it was taken'), []);
+  await t.rejects(rollBack(must(whileSplit, 'it was taken'), [Bucket]), /gained keys/);
+  t.same(await rig.at(0).list(), ['newer', 'z']);
+  await rollBack(joined, [Bucket]);
+  t.same(await rig.at(0).list(), ['z']);
+});
+
+test('a move waits for a writer that came through a hard link, and every copy follows the settings meanwhile', async (t, rig) => {
+  const { namespace } = rig.pool(0);
+  const file = await writeFile(namespace, ROOT, 'staged', Buffer.from('old'));
+  await namespace.link(file, rig.at(0).bucket.directory, 'z', root);
+  await namespace.unlink(ROOT, 'staged');
+  const handle = await namespace.open(file, O_WRONLY, root);
+  for (const to of [1, 2]) await t.rejects(rig.move(to), /open for writing/);
+  await rig.s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
+  t.equal(rig.at(1).bucket.versioning, 'enabled');
+  await namespace.release(file, handle);
+  await until(() => rig.ranges(0).failure === undefined);
+  t.same(await rig.moved(), [':2']);
+});
+
+test('the settings of a primary that has gone back do not spread (I14)', async (t, rig) => {
+  await rig.split('m', 1);
+  const [old, { objects }] = [rig.at(0).bucket, rig.pool(0).namespace];
+  await objects.buckets.setVersioning(old, { state: 'enabled' });
+  await objects.buckets.configure(old, 'tags', 'new');
+  await finishRestore(rig.pool(0).index, 1, false);
+  objects.buckets.remember(old);
+  const { elsewhere } = rig.pool(1).namespace.metadataStore.quotas;
+  for (let polls = 0; polls < 2; polls++) {
+    elsewhere.clear();
+    await until(() => elsewhere.size > 0);
+  }
+  t.equal(rig.at(1).bucket.settings.get('tags'), 'new');
+  await t.rejects(rig.move(0), /undecided/);
+  await objects.buckets.configure(old, 'tags', 'chosen');
+  t.same([rig.at(1).bucket.settings.get('tags'), rig.at(1).bucket.versioning], ['chosen', 'enabled']);
 });
