@@ -177,7 +177,7 @@ class PoolOpener {
     followStoreTimeout(() => inForce().storeTimeoutMs);
     const features = new OptionalFeatures(diskSet, log);
     const contents = new DiskContents(index, diskSet, clock, log);
-    const passes = quorum.external && (await LastPasses.resume({ index, diskSet, contents }));
+    const passes = quorum.external && (await LastPasses.resume({ clock, index, diskSet, contents }));
     const storage = await this.#openStorage({ index, quorum, diskSet, offlineDisks }, wiring, features, inForce);
     wiring.storage = storage;
     diskSet.onChange((number, disk) => {

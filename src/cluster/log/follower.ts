@@ -6,17 +6,20 @@ import { batchPrefix } from './layout.js';
 import { FOLLOW_CHECK_MS, FOLLOW_RETRY_MS } from './limits.js';
 import type { RestorableReplica } from './restore.js';
 
+/** `damage` describes what a verification has found. */
+type FollowedReplica = RestorableReplica & { readonly damage?: string | undefined };
+
 export interface FollowerOptions extends Omit<CatchUpOptions, 'replica' | 'signal' | 'behind' | 'keepsAhead'> {
   readonly kv: KeyValueStore;
   /** The follower closes the replica when it stops. */
-  readonly openReplica: () => Promise<RestorableReplica>;
+  readonly openReplica: () => Promise<FollowedReplica>;
 }
 
 export class Follower {
   readonly #options: FollowerOptions;
   readonly #stopping = new AbortController();
   readonly #running: Promise<void>;
-  #replica: RestorableReplica | undefined;
+  #replica: FollowedReplica | undefined;
   #caughtUp = false;
   #failure: string | undefined;
 
@@ -33,12 +36,12 @@ export class Follower {
 
   /** The replica had the whole log when that was last checked, and has received its changes since. */
   get caughtUp(): boolean {
-    return this.#caughtUp;
+    return this.#caughtUp && this.#replica?.damage === undefined;
   }
 
   /** Why the last attempt to follow failed. */
   get failure(): string | undefined {
-    return this.#failure;
+    return this.#failure ?? this.#replica?.damage;
   }
 
   /** Resolves when the replica is closed, so that another process may open it. */

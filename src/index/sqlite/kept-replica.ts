@@ -23,6 +23,8 @@ const STEP_PAUSE_MS = 100;
 const steps = new Mutex();
 
 export class KeptReplica extends SqliteWorkingReplica {
+  /** What the verification in the background has found, and what to do about it. */
+  damage: string | undefined;
   readonly #options: WorkingReplicaOptions;
   readonly #record: string;
   #stopRenewing: Cancel | undefined;
@@ -81,7 +83,8 @@ export class KeptReplica extends SqliteWorkingReplica {
     const damage = await this.verify(pause);
     if (damage === undefined) return;
     // Only a leader checks that the checkpoint is intact before it gives up a replica.
-    log('error', `the replica is damaged, and will be replaced when this node next leads the partition: ${damage}`, { path: this.path });
+    this.damage = `the replica is damaged: ${damage}. While another node leads, stop this one, delete ${this.#options.directory}, and start it`;
+    log('error', this.damage);
     this.#stopRenewing?.();
   }
 }

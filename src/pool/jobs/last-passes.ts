@@ -1,14 +1,19 @@
 /**
  * Carries the results of the passes over a whole partition from one leader to the next, so that a failover repeats none of them: the count
  * of all blobs, the shards on each store, and the space that each store uses. Each result keeps its time, and expires as it would have
- * under the old leader (I8). A change of the members voids them all.
+ * under the old leader (I8). A change of the members voids them all, and a time without a leader voids the count, because a store
+ * may have been repaired or restored unobserved.
  */
 import * as v from 'valibot';
+import type { Clock } from '../../base/async/clock.js';
 import { integer, type Infer } from '../../base/data/schemas.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { encodeSetting, jsonSetting, lastPassesKey } from '../../index/schema/pool-rows.js';
 import type { DiskContents } from './disk-contents.js';
+
+/** A leader notes that it is watching the stores at this interval. */
+const WATCHED_SECONDS = 60;
 
 const count = integer(0);
 const diskSet = v.pipe(
@@ -26,6 +31,7 @@ const passesSchema = v.object({
   members: count,
   /** When all blobs were found intact, in seconds since 1970. It is absent if anything has called that into doubt since. */
   intactAt: v.optional(count),
+  watchedAt: count,
   usage: byDisk(v.object({ bytes: count, listedAt: count })),
   contents: v.optional(
     v.object({
@@ -39,6 +45,7 @@ const passesSchema = v.object({
 
 export interface LastPassesOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact'>;
+  readonly clock: Pick<Clock, 'now'>;
   readonly diskSet: Pick<DiskSet, 'membership' | 'members' | 'disk'>;
   readonly contents: Pick<DiskContents, 'lasting' | 'resume'>;
 }
@@ -56,12 +63,15 @@ export class LastPasses {
     if (last?.members !== options.diskSet.membership.version) return new LastPasses(options, undefined);
     for (const [number, usage] of last.usage) options.diskSet.disk(number)?.listedUsage?.resume(usage);
     if (last.contents !== undefined) options.contents.resume(last.contents);
-    return new LastPasses(options, last.intactAt);
+    return new LastPasses(
+      options,
+      Math.abs(options.clock.now().seconds - last.watchedAt) < 2 * WATCHED_SECONDS ? last.intactAt : undefined,
+    );
   }
 
   /** Records the present results, if they have changed. */
   async save(intactAt: number | undefined): Promise<void> {
-    const { index, diskSet: disks, contents } = this.options;
+    const { index, diskSet: disks, contents, clock } = this.options;
     const usage = disks.members().flatMap(({ member, disk }) => {
       const known = member.role === 'data' ? disk?.listedUsage?.known : undefined;
       return known === undefined ? [] : [[member.number, known]];
@@ -69,6 +79,7 @@ export class LastPasses {
     const passes: Record<keyof Infer<typeof passesSchema>, unknown> = {
       members: disks.membership.version,
       intactAt,
+      watchedAt: Math.floor(clock.now().seconds / WATCHED_SECONDS) * WATCHED_SECONDS,
       usage,
       contents: contents.lasting,
     };

@@ -4,6 +4,7 @@
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
@@ -118,6 +119,8 @@ export class Services {
   /** Scrub has come to its end and waits for the repair of what it found. */
   #scrubWaits = false;
   #stopped = false;
+  #saving: Promise<void> | undefined;
+  #stopSaving: Cancel | undefined;
   #loop: Promise<void> = Promise.resolve();
   #wake: () => void = () => undefined;
 
@@ -233,11 +236,12 @@ export class Services {
   /** Stops after the steps in progress. The next daemon resumes the jobs. */
   async stop(): Promise<void> {
     this.#stopped = true;
+    this.#stopSaving?.();
     this.#wake();
     await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop(), this.renewal.stop()]);
     await this.#compactor.stop();
     await this.#collector.stop();
-    await this.#loop;
+    await Promise.all([this.#loop, this.#saving]);
   }
 
   /** Whether the disks may hold records that the index does not list. */
@@ -277,8 +281,6 @@ export class Services {
       await this.#attempt('starting heal', () => this.#startHeal());
       await this.#attempt('starting drain', () => this.#startDrain());
       await this.#attempt('starting a conversion', () => this.#conversion.round());
-      // The status reports a log that refuses changes.
-      if (this.#options.passes !== undefined) await this.#options.passes.save(this.#intactAt).catch(ignoreFailure);
       if (this.#damaged.size === 0) await this.#pause(POLL_MS);
       // Reports and disks come in bursts.
       await this.#pause(GATHER_MS);
@@ -314,7 +316,10 @@ export class Services {
 
   #resumePasses(): void {
     const { passes, clock, namespace } = this.#options;
-    if (passes?.intactAt === undefined) return;
+    if (passes === undefined) return;
+    // The main loop can spend hours on a search. The status reports a log that refuses changes.
+    this.#stopSaving = repeatEvery(clock, POLL_MS, () => (this.#saving = passes.save(this.#intactAt).catch(ignoreFailure)));
+    if (passes.intactAt === undefined) return;
     this.#countAtMs = clock.monotonicMs() + COUNT_INTERVAL_MS - 1000 * Math.abs(clock.now().seconds - passes.intactAt);
     [this.#repackPutOff, namespace.metadataStore.partialDrops] = [true, 0];
   }

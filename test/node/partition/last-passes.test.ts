@@ -6,7 +6,8 @@ import * as v from 'valibot';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { encodeSetting, jsonSetting, lastPassesKey } from '../../../src/index/schema/pool-rows.js';
 import { KeptReplica } from '../../../src/index/sqlite/kept-replica.js';
-import { openPartitionReplica } from '../../../src/node/partition/follow.js';
+import { followPartition, openPartitionReplica } from '../../../src/node/partition/follow.js';
+import { LastPasses } from '../../../src/pool/jobs/last-passes.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { putObject, TestPartition, until } from '../../support/cluster/partition.js';
@@ -31,6 +32,22 @@ t.test('the verification of a replica holds until it is old, or the machine rebo
   rebooted.keepVerified();
   await until('the follower has verified it', () => rebooted.isVerified());
   await rebooted.close();
+});
+
+t.test('a time without a leader voids the count, and a damaged replica is not up to date', { skip }, async (t) => {
+  const partition = await TestPartition.create(t, etcd);
+  const pool = await partition.lead('a');
+  await pool.services?.stop();
+  const { index, diskSet, contents } = pool;
+  const at = (seconds: number) => LastPasses.resume({ index, diskSet, contents, clock: { now: () => ({ seconds, nanoseconds: 0 }) } });
+  await (await at(1000)).save(900);
+  t.same([(await at(1030)).intactAt, (await at(1200)).intactAt], [900, undefined]);
+  await pool.close();
+  t.capture(KeptReplica.prototype, 'verify', async () => 'a bad page');
+  const follower = await followPartition(partition.on('b'));
+  await until('the damage is reported', () => follower.failure?.includes('a bad page') === true);
+  t.equal(follower.caughtUp, false);
+  await follower.stop();
 });
 
 t.test('a leader continues with the results of the last one', { skip: skip || longOnly, timeout: 300_000 }, async (t) => {
