@@ -148,15 +148,14 @@ export class DirectStores {
     return refuse('EIO', failures[0]?.error.message ?? 'the upload has ended');
   }
 
-  /** Leaves the next blobs to the owner if a store is much slower than the others, because only the owner can choose another. */
+  /** Leaves the blob to the owner if a store is much slower than the others, because only the owner can choose another. */
   #watch(places: BlobPlaces): StoreWatch {
     let [ticks, othersTicks] = [0, 0];
     return (store) =>
       repeatEvery(this.options.clock, STORE_TIMEOUT_MS_MIN, () => {
         ticks++;
         if (store.late().length > places.location.m) othersTicks = ticks;
-        else if (ticks >= STORE_TIMEOUT_FACTOR * (othersTicks + 1) - 1)
-          for (const shard of store.late()) this.#avoid(addressOf(places, shard), 'it is much slower than the others');
+        else if (ticks >= STORE_TIMEOUT_FACTOR * (othersTicks + 1) - 1) store.giveUp(store.late());
       });
   }
 

@@ -5,9 +5,9 @@ import { BLOB_BYTES_MAX, KiB, MiB } from '../../../base/limits.js';
 export const DIRECT_BYTES_MIN = 4 * MiB;
 /** The end of an upload goes to the leader if it is shorter than this, because the index may keep it inline. */
 export const SENT_BLOB_BYTES_MIN = 128 * KiB;
-/** An upload that has to pass through the leader does so in pieces of this size, which is what it adds to the leader's memory. */
+/** A body that has to pass through the leader does so in pieces of this size, which is what it adds to the leader's memory. */
 export const RELAYED_BYTES = 1 * MiB;
-/** The largest message holds one span of a download. */
+/** One message can hold the answers to several calls for such pieces. */
 export const MESSAGE_BYTES_MAX = BLOB_BYTES_MAX + 1 * MiB;
 /** A transfer reports its progress this often, which also shows that its worker is alive. */
 export const PROGRESS_MS = 1000;

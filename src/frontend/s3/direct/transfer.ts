@@ -184,7 +184,9 @@ export class Transfer {
 
   async #fetch(offset: number, { from }: Span, target: Uint8Array): Promise<Uint8Array> {
     if (from !== undefined && (await this.resources.stores.read(from.source, from.offset, target))) this.#directBytes += target.length;
-    else target.set(await this.#leader.call('read', offset, target.length));
+    else
+      for (let at = 0; at < target.length; at += RELAYED_BYTES)
+        target.set(await this.#leader.call('read', offset + at, Math.min(RELAYED_BYTES, target.length - at)), at);
     return target;
   }
 }
