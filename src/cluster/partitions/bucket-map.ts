@@ -146,6 +146,8 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
           failures = 0;
           for (const change of changes) this.#set(change.key, change.deleted ? undefined : change);
         }
+        // A watch ends only when it is aborted, or its client is closed.
+        return;
       } catch (thrown) {
         const { message } = asOperatingError(thrown);
         if (failures++ === 0 && !isErrno(thrown, 'ESTALE')) log('warn', `the map of the buckets cannot be followed: ${message}`);
