@@ -58,6 +58,9 @@ t.test('the answers about disks are as the table declares them', async (t) => {
 t.test('few operations were left out', async (t) => {
   const needMore = [
     'cluster-report',
+    'bucket-ranges',
+    'bucket-move',
+    'bucket-split',
     ...wholeClusterOperations.map(({ name }) => name),
     'alert-test',
     'lost-put-back',

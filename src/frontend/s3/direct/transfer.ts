@@ -92,7 +92,7 @@ export class Transfer {
       next: async () => {
         if (pieces === undefined) this.body.write('\n');
         pieces ??= this.body[Symbol.asyncIterator]() as AsyncIterator<Buffer, undefined>;
-        const piece = (await pieces.next().catch(() => refuse('ECONNRESET', 'the router has ended the upload'))).value;
+        const piece = ((await pieces.next().catch(ignoreFailure)) ?? refuse('ECONNRESET', 'the router has ended the upload')).value;
         this.#bytes += piece?.length ?? 0;
         return piece;
       },
