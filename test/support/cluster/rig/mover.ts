@@ -35,7 +35,9 @@ export class Mover {
 
   async #move(host: Host): Promise<void> {
     const splits = this.counts.splits === this.counts.moves;
-    const words = splits ? ['split', NAME, MOVING_BUCKET, '--at', 'shared-2'] : ['move', NAME, MOVING_BUCKET, '--to', `${this.counts.moves % 2}`];
+    const words = splits
+      ? ['split', NAME, MOVING_BUCKET, '--at', 'shared-2']
+      : ['move', NAME, MOVING_BUCKET, '--to', `${this.counts.moves % 2}`];
     await this.rig.json<RangesReport>(host, 'bucket', ...words).catch((error: unknown) => {
       // The split has outlasted an earlier command.
       if (!String(error).includes('a range begins')) throw error;
@@ -45,7 +47,9 @@ export class Mover {
 
   async #list(client: S3Client): Promise<void> {
     const written = [...this.history.operations].flatMap(([path, [write]]) =>
-      path.startsWith(`${MOVING_BUCKET}/once-`) && write?.kind === 'write' && write.endMs < Infinity ? path.slice(MOVING_BUCKET.length + 1) : [],
+      path.startsWith(`${MOVING_BUCKET}/once-`) && write?.kind === 'write' && write.endMs < Infinity
+        ? path.slice(MOVING_BUCKET.length + 1)
+        : [],
     );
     const keys: string[] = [];
     const options = { abortSignal: AbortSignal.timeout(20_000) };
