@@ -145,14 +145,15 @@ export class TreeMatcher {
     return entry && metadataStore.inode(entry.ino);
   }
 
-  #isReplica(row: InodeRow | undefined): boolean {
+  #isSpared(row: InodeRow | undefined): boolean {
     return row !== undefined && this.run.parts.metadataStore.isSparedByRollback(row.ino, this.run.snapshot.id);
   }
 
-  /** A replica is reported in the second pass, which reaches it once. */
-  #leaveReplica({ path }: Place): false {
-    if (!this.#isFirstPass)
-      this.run.omit(path, 'path', 'the directory is a replica, or a bucket whose keys are or were in another partition');
+  /** The directory is reported in the second pass, which reaches it once. */
+  #spare({ path }: Place, row: InodeRow | undefined): false {
+    const isReplica = row !== undefined && this.run.parts.metadataStore.replicas.get(row.ino) !== undefined;
+    const kind = isReplica ? 'a replica, which only its sender changes' : 'a bucket whose keys are or were in another partition';
+    if (!this.#isFirstPass) this.run.omit(path, 'path', `the directory is ${kind}`);
     return false;
   }
 
@@ -161,9 +162,9 @@ export class TreeMatcher {
     const { run } = this;
     const row = await this.#row(place);
     if (row === undefined) return true;
-    if (this.#isReplica(row)) {
+    if (this.#isSpared(row)) {
       this.#failures++;
-      return this.#leaveReplica(place);
+      return this.#spare(place, row);
     }
     if (await this.#editor.isSpared(row, place)) return false;
     if (isDirectory(row.mode)) {
@@ -197,8 +198,8 @@ export class TreeMatcher {
 
   async #entry(source: InodeRow, place: Place, isWhole: boolean): Promise<void> {
     const row = await this.#row(place);
-    if (this.#isReplica(row)) {
-      this.#leaveReplica(place);
+    if (this.#isSpared(row)) {
+      this.#spare(place, row);
       if (this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
     } else if (!isDirectory(source.mode)) await this.#file(source, place, row);
     else {
