@@ -974,10 +974,14 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Each of these makes the health at least `degraded`. */
       offline_nodes: ReadonlyArray<string>;
+      /** Their system disks are full or read-only. Each makes the health at least `degraded`. */
+      full_nodes: ReadonlyArray<string>;
       partitions: ReadonlyArray<{
         partition: number;
         pool: string;
         leader: string | null;
+        /** The running followers that cannot take over at once. Each makes the cluster's health at least `degraded`. */
+        lagging_nodes: ReadonlyArray<string>;
         health: "good" | "degraded" | "endangered" | "failing" | "unknown";
         /** Why the partition gave no answer. Its health is then `unknown`, and its figures are null. */
         error: string | null;
@@ -1037,9 +1041,9 @@ export interface Operations {
           id: number;
         };
       };
-      /** The nodes whose part is missing from the answer, wholly or for one partition. */
+      /** The nodes whose part is missing from the answer, wholly or for one partition. The node is null if a partition has no leader. */
       missing: ReadonlyArray<{
-        node: string;
+        node: string | null;
         partition: number | null;
         reason: string;
       }>;
@@ -1090,9 +1094,9 @@ export interface Operations {
       } | null;
       /** Whether the part that was read has damaged lines, or reports dropped ones. */
       has_gaps: boolean;
-      /** The nodes whose part is missing from the answer, wholly or for one partition. */
+      /** The nodes whose part is missing from the answer, wholly or for one partition. The node is null if a partition has no leader. */
       missing: ReadonlyArray<{
-        node: string;
+        node: string | null;
         partition: number | null;
         reason: string;
       }>;
@@ -1147,9 +1151,9 @@ export interface Operations {
         delivered_at: number | null;
         dropped: number;
       }>;
-      /** The nodes whose part is missing from the answer, wholly or for one partition. */
+      /** The nodes whose part is missing from the answer, wholly or for one partition. The node is null if a partition has no leader. */
       missing: ReadonlyArray<{
-        node: string;
+        node: string | null;
         partition: number | null;
         reason: string;
       }>;
@@ -1169,9 +1173,9 @@ export interface Operations {
         error: string | null;
         node: string;
       }>;
-      /** The nodes whose part is missing from the answer, wholly or for one partition. */
+      /** The nodes whose part is missing from the answer, wholly or for one partition. The node is null if a partition has no leader. */
       missing: ReadonlyArray<{
-        node: string;
+        node: string | null;
         partition: number | null;
         reason: string;
       }>;

@@ -25,7 +25,7 @@ function nodeReports({ nodes, alive, leaders }: Registry): NodeReport[] {
   });
 }
 
-function holderReports(registry: Registry, partition: number): HolderReport[] {
+export function holderReports(registry: Registry, partition: number): HolderReport[] {
   const holders = holdersOf(registry, partition);
   return [...registry.nodes.keys()].flatMap((node): HolderReport[] => {
     if (!holders.includes(node)) return hasReplica(registry, node, partition) ? [{ node, state: 'extra' }] : [];

@@ -6,8 +6,8 @@ import { EVENT_PAGE_MAX, eventReportSchema } from './event-report.js';
 import { healthProblemSchema, poolHealthSchema } from './status-report.js';
 
 export const missingSchema = about(
-  'The nodes whose part is missing from the answer, wholly or for one partition.',
-  v.array(v.object({ node: text, partition: v.nullable(count), reason: text })),
+  'The nodes whose part is missing from the answer, wholly or for one partition. The node is null if a partition has no leader.',
+  v.array(v.object({ node: v.nullable(text), partition: v.nullable(count), reason: text })),
 );
 export type Missing = Infer<typeof missingSchema>[number];
 
@@ -15,11 +15,16 @@ export const clusterStatusSchema = v.object({
   cluster: text,
   health: about('The worst health of any partition. It is `failing` if one gave no answer.', poolHealthSchema),
   offline_nodes: about('Each of these makes the health at least `degraded`.', v.array(text)),
+  full_nodes: about('Their system disks are full or read-only. Each makes the health at least `degraded`.', v.array(text)),
   partitions: v.array(
     v.object({
       partition: count,
       pool: text,
       leader: v.nullable(text),
+      lagging_nodes: about(
+        "The running followers that cannot take over at once. Each makes the cluster's health at least `degraded`.",
+        v.array(text),
+      ),
       health: poolHealthSchema,
       error: about('Why the partition gave no answer. Its health is then `unknown`, and its figures are null.', v.nullable(text)),
       problems: about('The worst few. The status of the partition has all.', v.array(healthProblemSchema)),

@@ -5,6 +5,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { Peers } from '../../cluster/peers/peers.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
+import { holderReports } from '../../cluster/registry/report.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { ClusterStatus, PartitionStatus } from '../../monitoring/api/whole-cluster.js';
@@ -31,9 +32,12 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
 }
 
 export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
-  const { config, nodes, alive } = view.registry;
+  const { registry } = view;
+  const { config, nodes, alive } = registry;
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
-    const place = { partition, pool: partitionName(config.name, partition), leader: view.leaderOf(partition)?.name ?? null };
+    const leader = view.leaderOf(partition)?.name ?? null;
+    const lagging = holderReports(registry, partition).flatMap(({ node, state }) => (state === 'behind' && node !== leader ? node : []));
+    const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
       const { health, problems, used_bytes, objects, snapshots } = await askLeader(peers, partition);
       return {
@@ -59,6 +63,14 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
   };
   const partitions = await Promise.all(partitionsOf(view).map(statusOf));
   const offline = [...nodes.keys()].filter((node) => !alive.has(node));
-  const found = [...partitions.map(({ health, error }) => (error === null ? health : 'failing')), ...offline.map(() => 'degraded')];
-  return { cluster: config.name, health: WORST_FIRST.find((each) => found.includes(each)) ?? 'good', offline_nodes: offline, partitions };
+  const full = [...nodes.keys()].filter((node) => alive.get(node)?.full === true);
+  const impaired = [...offline, ...full, ...partitions.flatMap((each) => each.lagging_nodes)];
+  const found = [...partitions.map(({ health, error }) => (error === null ? health : 'failing')), ...impaired.map(() => 'degraded')];
+  return {
+    cluster: config.name,
+    health: WORST_FIRST.find((each) => found.includes(each)) ?? 'good',
+    offline_nodes: offline,
+    full_nodes: full,
+    partitions,
+  };
 }

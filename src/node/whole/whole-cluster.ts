@@ -7,7 +7,7 @@ import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { callsOver, serveCalls, type CallServer, type Calling } from '../../cluster/partitions/calls.js';
 import type { Peers } from '../../cluster/peers/peers.js';
-import { readRegistry } from '../../cluster/registry/registry.js';
+import { partitionsOf, readRegistry } from '../../cluster/registry/registry.js';
 import { partitionFolders, serviceSocket } from '../../config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../monitoring/alerts/limits.js';
 import { chooseReceivers, receiverReport, type Receiver, type ReceiverEdit } from '../../monitoring/alerts/receivers.js';
@@ -86,10 +86,14 @@ export class WholeClusterService implements WholeCluster {
 
   async receivers(): ReturnType<WholeCluster['receivers']> {
     const receivers = await this.#receivers();
+    const { view } = this.options;
+    const leading = partitionsOf(view).map((partition) => view.leaderOf(partition)?.name);
     const { items: leaders, missing } = await this.#fromPlaces(
-      ({ node, partition }) => this.options.view.leaderOf(partition)?.name === node,
+      ({ node, partition }) => leading[partition] === node,
       async (call, { partition }) => ({ reports: await call('deliveries', { partition, receivers }) }),
     );
+    for (const [partition, node] of leading.entries())
+      if (node === undefined) missing.push({ node: null, partition, reason: 'it has no leader, so it sends no alerts' });
     const total = (at: number): DeliveryReport => {
       const all = leaders.flatMap(({ node, reports }) => reports.slice(at, at + 1).map((report) => ({ node, ...report })));
       const sum = (field: 'pending' | 'failures' | 'dropped'): number => all.reduce((count, each) => count + each[field], 0);

@@ -49,7 +49,7 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     await a.json('snapshot', 'schedule', CLUSTER, '--yearly', '1');
     t.match(await b.json('snapshot', 'schedule', CLUSTER, '--all'), { partitions: [{ yearly: 1 }, { yearly: 3 }] });
     t.match((await b.ostraka(['status', CLUSTER])).stdout, /near\.1 +node2 .* good/);
-    t.match(await all('status', CLUSTER, '--check'), { code: 0 });
+    await until('the old leaders follow', async () => (await all('status', CLUSTER, '--check')).code === 0, WAIT_MS);
   });
 
   await t.test('alerts, events and the audit log follow the leaders', async (t) => {
@@ -112,6 +112,7 @@ t.test('one cluster to the operator', { skip: lacksEtcd(), timeout: 900_000 }, a
     while (!(await kv.transact([{ key: held.put, createRevision: 0 }], [held])).succeeded);
     await alerted('node-offline', 1);
     await alerted('partition-unserved', 1);
+    t.match(await all('alert', 'list', CLUSTER), { code: 1, stderr: /Partition 1 gave no answer: it has no leader/ });
     await kv.transact([], [{ delete: held.put }]);
     await b.ostraka(['serve', CLUSTER]);
     await alerted('resolved', 2);
