@@ -56,7 +56,7 @@ export class BucketRanges {
         : resultOf(await ask(to, { name, argument }), parts.metadataStore.classes)) as RangeCall;
     const copies = new BucketCopies(parts, partition);
     const layouts = new Layouts({ ...options, copies, checkRunning });
-    this.#context = { partition, parts, copies, layouts, call, clock, log, drafts: new Map(), stepFiles, checkRunning };
+    this.#context = { partition, parts, copies, layouts, call, clock, log, stepFiles, checkRunning };
     this.#member = new Member(this.#context, options.checkpoint);
     this.#primary = new Primary(this.#context);
     this.#calls = { ...this.#member.calls(), ...keyCalls(this.#context) };

@@ -16,6 +16,8 @@ export const SNAPSHOT_GAP_MS = 20_000;
 export const UPLOADS_WAIT_MS = 180_000;
 /** The longest that a step waits for a copy to a replication target, and for the events of files that a mount has written. */
 export const OUTBOX_WAIT_MS = 10_000;
+/** The open readers of other partitions' keys, which bounds their ranges to 256 MiB. They are copies, and downloads that met a move. */
+export const REMOTE_READERS_MAX = 32;
 /** The requests that may wait for one bucket's lock. */
 export const LOCK_WAITERS_MAX = 1024;
 /** A listener fetches the events of the other partitions this often. They keep this many for it, and for this long. */

@@ -160,10 +160,10 @@ export class Member {
   }
 
   async #tidy({ name, isLast }: Argument<'tidy'>): Promise<void> {
-    const { parts, layouts, copies, drafts, partition } = this.context;
+    const { parts, layouts, copies, partition } = this.context;
     const leaves = ({ layout }: Entry): boolean => isLast && !membersOf(layout).includes(partition);
     // An upload needs the bucket here until it passes its content on.
-    if (isLast && leaves(await layouts.read(name))) await waitFor(this.context, UPLOADS_WAIT_MS, () => !drafts.has(name));
+    if (isLast && leaves(await layouts.read(name))) await waitFor(this.context, UPLOADS_WAIT_MS, () => !parts.objects.drafts.has(name));
     await this.#receiving.run(name, async () => {
       const bucket = parts.objects.buckets.get(name);
       if (bucket === undefined) return;

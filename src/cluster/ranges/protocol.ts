@@ -100,8 +100,6 @@ export interface RangeContext {
   readonly call: RangeCall;
   readonly clock: Clock;
   readonly log: Log;
-  /** Counts the open drafts of each bucket that has one. */
-  readonly drafts: Map<string, number>;
   readonly stepFiles: number;
   /** @throws OperatingError once the leader is stopping */
   readonly checkRunning: () => void;

@@ -2,17 +2,16 @@
  * The object store that requests use in a cluster. It shows all keys of a split bucket, while the namespace's own store has only those of
  * this partition. Routers send a request to the owner of its key, so only listings, copies and a few others need a second partition.
  */
-import { assert } from '../../base/assert.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { isSplit } from '../../base/data/bucket-layout.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
 import type { Condition } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
-import { ContentDraft } from '../../namespace/objects/content-draft.js';
 import { toBytes } from '../../namespace/objects/keys.js';
 import { sendDraft } from '../../namespace/ranges/moved-drafts.js';
 import { remoteSource } from '../partitions/remote-source.js';
 import { KeyRouter } from './key-router.js';
+import { REMOTE_READERS_MAX } from './limits.js';
 import { wholeOutbox } from './listeners.js';
 import { joinObjects, joinUploads, joinVersions } from './listings.js';
 import type { OnBucket, RangeContext, SentDraft, WithTerms } from './protocol.js';
@@ -29,7 +28,7 @@ function withSent<T>({ parts, partition }: RangeContext, draft: api.Draft, send:
   return sendDraft(parts, draft, (moved) => send({ ...moved, from: partition, epoch: parts.epoch }));
 }
 
-/** Each call finds the owner again, so a read continues after a move. The requests in flight bound the readers. */
+/** Each call finds the owner again, so a read continues after a move. */
 function sourceOf({ call }: RangeContext, router: KeyRouter): SourceStore {
   const ask = <T>({ bucket, key }: { bucket: api.Bucket; key: string }, remote: (partition: number) => Promise<T>): Promise<T> =>
     router.inRange(bucket, toBytes(key), ({ partition }) => remote(partition));
@@ -41,7 +40,7 @@ function sourceOf({ call }: RangeContext, router: KeyRouter): SourceStore {
       parts: (name) => ask(name, (to) => call(to, 'parts', name)),
       read: (range) => ask(range, (to) => call(to, 'read', range)),
     },
-    new Semaphore(Number.MAX_SAFE_INTEGER),
+    new Semaphore(REMOTE_READERS_MAX),
   );
 }
 
@@ -141,19 +140,6 @@ function wholeBuckets({ parts, layouts, call, partition }: RangeContext): api.Bu
   };
 }
 
-function counted({ drafts }: RangeContext, { name }: api.Bucket, draft: api.OwnDraft): api.OwnDraft {
-  assert(draft instanceof ContentDraft, 'the draft is of this partition');
-  const { onClose } = draft;
-  drafts.set(name, (drafts.get(name) ?? 0) + 1);
-  draft.onClose = () => {
-    const left = (drafts.get(name) ?? 0) - 1;
-    if (left > 0) drafts.set(name, left);
-    else drafts.delete(name);
-    onClose?.();
-  };
-  return draft;
-}
-
 export function wholeStore(context: RangeContext): api.ObjectStore {
   const [own, { call }, router] = [context.parts.objects, context, new KeyRouter(context)];
   const source = sourceOf(context, router);
@@ -190,7 +176,7 @@ export function wholeStore(context: RangeContext): api.ObjectStore {
         given,
         router.listing(bucket, own.list.bind(own, bucket), (to, options) => call(to, 'list', { ...options, ...on(bucket) })),
       ),
-    draft: async (bucket, ...rest) => counted(context, bucket, await own.draft(bucket, ...rest)),
+    draft: (...wanted) => own.draft(...wanted),
     put: (bucket, key, draft, given) => {
       const options = withTerms(given);
       const remote =

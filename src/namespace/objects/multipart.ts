@@ -5,6 +5,7 @@
  */
 import type { Background } from '../../base/async/background.js';
 import type { Clock, Time } from '../../base/async/clock.js';
+import { UseCounts } from '../../base/data/use-counts.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
@@ -60,7 +61,7 @@ export class Multipart implements api.MultipartUploads {
   readonly #options: MultipartOptions;
   readonly #census: UploadCensus;
   /** Counts the requests that are sending a part or completing, for each upload that has one. */
-  readonly #users = new Map<number, number>();
+  readonly #users = new UseCounts<number>();
 
   constructor(options: MultipartOptions) {
     this.#options = options;
@@ -69,13 +70,7 @@ export class Multipart implements api.MultipartUploads {
 
   /** Marks an upload as active, until the caller calls the result. */
   use(id: number): () => void {
-    const add = (count: number): void => {
-      const users = (this.#users.get(id) ?? 0) + count;
-      if (users > 0) this.#users.set(id, users);
-      else this.#users.delete(id);
-    };
-    add(1);
-    return () => add(-1);
+    return this.#users.use(id);
   }
 
   totals(): Promise<ReadonlyMap<Ino, api.UploadTotals>> {

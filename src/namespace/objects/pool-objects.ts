@@ -1,6 +1,7 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
 import type { Background } from '../../base/async/background.js';
 import type { Cancel, Clock, Random } from '../../base/async/clock.js';
+import { UseCounts } from '../../base/data/use-counts.js';
 import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
@@ -68,6 +69,8 @@ export class PoolObjects implements api.ObjectStore {
   readonly classes: api.ClassNames;
   readonly outbox: Outbox;
   readonly keyMover: KeyMover;
+  /** Counts the open drafts, by the name of their bucket. */
+  readonly drafts = new UseCounts<string>();
   readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
   readonly keyTree: KeyTree;
   readonly #mountVersions: MountVersions;
@@ -220,7 +223,8 @@ export class PoolObjects implements api.ObjectStore {
     await writeBack.room(bytes, bytes ? storageClass : undefined);
     if (bytes !== undefined && metadataStore.quotas.size + metadataStore.ownerQuotas.rows.size > 0)
       await metadataStore.exclusively(() => this.#checkQuotas(bucket, key, bytes, part, owner));
-    const onClose = part && this.uploads.use(part.upload);
+    const uses = [this.drafts.use(bucket.name), part && this.uploads.use(part.upload)];
+    const onClose = (): void => uses.forEach((end) => end?.());
     return Object.assign(new ContentDraft(this.#options, bytes), { storageClass, chosenClass, onClose, owner });
   }
 
