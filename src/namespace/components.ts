@@ -151,7 +151,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     loans,
-    rangeParts: { ...common, ...parts, objects, outbox, loans, quotas },
+    rangeParts: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
     lockedFiles,
     linkedLocks,

@@ -54,7 +54,7 @@ export class BucketRanges {
       to === partition
         ? this.#run({ name, argument })
         : resultOf(await ask(to, { name, argument }), parts.metadataStore.classes)) as RangeCall;
-    const copies = new BucketCopies(parts, partition);
+    const copies = new BucketCopies(parts, partition, log);
     const layouts = new Layouts({ ...options, copies, checkRunning });
     this.#context = { partition, parts, copies, layouts, call, clock, log, stepFiles, checkRunning };
     this.#member = new Member(this.#context, options.checkpoint);

@@ -1,11 +1,13 @@
 /** Creates, updates and removes this partition's copy of a split bucket, and stores its layout. */
 import { isDeepStrictEqual } from 'node:util';
-import { gapsOf, intersection, overlaps, rangesOf, type Layout } from '../../base/data/bucket-layout.js';
-import { refuse } from '../../base/errors.js';
+import { gapsOf, intersection, overlaps, rangesOf, wholeLayout, type Layout } from '../../base/data/bucket-layout.js';
+import { isErrno, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Log } from '../../base/log.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeLayoutRow, encodeBucket, encodeLayoutRow, layoutKey, movedLinkRange } from '../../index/schema/bucket-rows.js';
 import { changedInode, ROOT_INO } from '../../index/schema/inode-row.js';
+import { isUndecided } from '../../index/schema/pool-rows.js';
 import { ACCESS_SETTINGS, aclIdOf } from '../api/access-settings.js';
 import type { Bucket } from '../api/object-store.js';
 import { REPLICATION_SETTING, rulesOf } from '../api/outbox.js';
@@ -26,6 +28,7 @@ export class BucketCopies {
   constructor(
     private readonly parts: RangeParts,
     private readonly partition: number,
+    private readonly log: Log,
   ) {}
 
   describe(bucket: Bucket): SharedBucket {
@@ -129,10 +132,33 @@ export class BucketCopies {
     queues.finish();
   }
 
+  /**
+   * An index that has gone back can have keys that the layout gives to another partition. That one may have gone back too, so a snapshot
+   * keeps them before a move deletes them here (I14).
+   */
+  async #keepUnsentKeys(name: string): Promise<void> {
+    const [{ objects, metadataStore, snapshots }, { partition }] = [this.parts, this];
+    const directory = objects.buckets.get(name)?.directory ?? 0;
+    const [layout, key] = [metadataStore.splitBuckets.layoutOf(directory), layoutKey(directory)];
+    const value = await metadataStore.index.get(key);
+    const old = value === undefined ? wholeLayout(name, partition) : decodeLayoutRow({ key, value }).layout;
+    if (layout === undefined || layout.generation <= old.generation || objects.buckets.get(name) === undefined) return;
+    if (!gapsOf(layout, partition).some((gap) => rangesOf(old, partition).some((range) => overlaps(gap, range)))) return;
+    const isSameMove = old.move !== undefined && isDeepStrictEqual({ ...old.move, files: 0 }, { ...layout.move, files: 0 });
+    if (isSameMove && !(await isUndecided(metadataStore.index))) return;
+    const snapshot = `moved-keys-${directory}-${old.generation}`;
+    if (snapshots.get(snapshot) !== undefined) return;
+    await snapshots.create(snapshot, false, 'index', true).catch((thrown: unknown) => {
+      if (!isErrno(thrown, 'EEXIST')) throw thrown;
+    });
+    this.log('warn', `the index is older than a move, so the snapshot "${snapshot}" keeps the keys that have left`, { bucket: name });
+  }
+
   /** Writes the layout that is in memory to the index, unless it is there. */
   async saveLayout(name: string): Promise<void> {
     const [{ objects, metadataStore }, { partition }] = [this.parts, this];
     if (!metadataStore.features.has('bucket-ranges')) await objects.changes.first('bucket-ranges', async () => undefined);
+    await this.#keepUnsentKeys(name);
     await objects.changes.commit(async (change) => {
       const bucket = objects.buckets.get(name);
       const layout = bucket && metadataStore.splitBuckets.layoutOf(bucket.directory);

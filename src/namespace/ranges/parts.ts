@@ -11,6 +11,7 @@ import type { PoolLoans } from '../loans/pool-loans.js';
 import type { PoolObjects } from '../objects/pool-objects.js';
 import type { PoolOutbox } from '../outbox/pool-outbox.js';
 import type { Packer } from '../packing/packer.js';
+import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -25,6 +26,7 @@ export interface RangeParts {
   readonly outbox: PoolOutbox;
   readonly loans: PoolLoans;
   readonly quotas: QuotaKeeper;
+  readonly snapshots: Pick<PoolSnapshots, 'create' | 'get'>;
   readonly packer: Packer;
   readonly xattrs: Xattrs;
   readonly writeBack: Pick<WriteBack, 'room'>;

@@ -37,8 +37,19 @@ async function ancestry(metadataStore: MetadataStore, ino: Ino): Promise<Ino[]> 
  * @param nearest the directory if it exists, and otherwise the nearest one above it
  */
 export async function checkPlace(metadataStore: MetadataStore, shown: string, nearest: InodeRow, exists: boolean): Promise<void> {
-  const { replicas, buckets } = metadataStore;
+  const { replicas, buckets, splitBuckets } = metadataStore;
   if (!isDirectory(nearest.mode)) refuse('ENOTDIR', `${shown} is not a directory`);
+  // A receiver would write the keys of other partitions, which no client sees and the next move deletes.
+  for (const { name, directory } of [...buckets.values()].filter((each) => splitBuckets.get(each.directory) !== undefined))
+    if (
+      (await splitBuckets.around(nearest.ino)) === directory ||
+      (exists && (await ancestry(metadataStore, directory)).includes(nearest.ino))
+    )
+      refuse(
+        'EBUSY',
+        `${shown} overlaps the bucket "${name}", which is split or moving`,
+        'Use another directory, or bring the bucket into one partition with "ostraka bucket move".',
+      );
   for (const ino of (await ancestry(metadataStore, nearest.ino)).slice(Number(exists))) {
     if (replicas.get(ino) !== undefined) refuse('EROFS', `${shown} lies inside a replica`, 'Receive into another directory.');
     const bucket = buckets.get(ino);

@@ -1,0 +1,71 @@
+/** Tests streams of moved and split buckets, and what a restore or an older index does to such a bucket. */
+import t, { type Test } from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { KEYS_END, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
+import { BucketMap } from '../../../src/cluster/partitions/bucket-map.js';
+import { until } from '../../frontend/s3/server-rig.js';
+import { openPool, pattern, ROOT, writeFile } from '../../namespace/fixture.js';
+import { assertSameTree, describeTree, outgoing, receiveStream, streamOf } from '../../namespace/replicas/support.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { Bucket, RangeRig } from './rig.js';
+
+const skip = lacksEtcd();
+const etcd = skip === false ? await TestEtcd.start(t) : undefined;
+const open = (t: Test, options?: Parameters<typeof RangeRig.open>[2]): Promise<RangeRig> => RangeRig.open(t, etcd as TestEtcd, options);
+
+void t.test('incremental streams follow the keys that come and go', { skip }, async (t) => {
+  const rig = await open(t, { partitions: 2, versioning: { state: 'enabled' } });
+  const copies = [await openPool(t), await openPool(t)];
+  const steps = [
+    () => rig.move(0),
+    () => rig.split('d/2', 1),
+    () => rig.move(1),
+    () => rig.move(0).then(() => rig.move(1)),
+    () => rig.move(0),
+  ];
+  for (const [at, step] of steps.entries()) {
+    for (const Key of ['a', 'd/1', 'd/2', 'd//3']) await rig.s3.putObject({ Bucket, Key, Body: pattern(Key === 'd/2' ? 300_000 : 50, at) });
+    await rig.s3.deleteObject({ Bucket, Key: at % 2 === 0 ? 'd/2' : 'a' });
+    await step();
+    for (const [partition, copy] of copies.entries()) {
+      const pool = rig.pool(partition);
+      await pool.namespace.snapshots.create(`${at}`);
+      await receiveStream(copy, await streamOf(await outgoing(pool, `${at}`, `${at - 1}`)), []);
+      assertSameTree(await describeTree(copy.namespace, []), await describeTree(pool.namespace, []), `${partition} after step ${at}`);
+      t.equal(pool.namespace.snapshots.all().length, at + 1, 'a move takes no snapshot');
+    }
+  }
+  await rig.checked();
+});
+
+void t.test('nothing is restored into a split bucket, whose next move would delete it', { skip }, async (t) => {
+  const [rig, other] = [await open(t), await openPool(t)];
+  await writeFile(other.namespace, ROOT, 'z', Buffer.from('restored'));
+  await other.namespace.snapshots.create('s');
+  const stream = await streamOf(await outgoing(other, 's'));
+  await rig.split('m', 1);
+  for (const path of [[Bucket], [Bucket, 'new'], []])
+    await t.rejects(receiveStream(rig.pool(0), stream, path, { promote: true, force: true }), /split or moving/, `/${path.join('/')}`);
+  await receiveStream(rig.pool(1), stream, ['beside']);
+  await rig.move(0);
+  await receiveStream(rig.pool(0), stream, [Bucket, 'new'], { promote: true });
+  t.same(await rig.at(0).list(), ['new/z']);
+});
+
+void t.test('a snapshot keeps the keys of an index from before a split (I14)', { skip }, async (t) => {
+  const rig = await open(t);
+  await rig.at(0).put('z', pattern(300_000, 1));
+  // Only the map knows of the split, as if both partitions had gone back.
+  const [map, whole] = [new BucketMap({ kv: rig.cluster.kv }), wholeLayout(Bucket, 0, 1)];
+  const value = map.encode({ ...whole, ranges: reassigned(whole, { start: 'm', end: KEYS_END }, 1) });
+  await rig.cluster.kv.transact([], [{ put: must(map.keyOf(Bucket), 'a valid name'), value }]);
+  for (const partition of [0, 1]) await rig.ranges(partition).status(Bucket);
+  await until(() => rig.pool(1).namespace.objects.buckets.get(Bucket) !== undefined);
+  // With snapshots of one name, the move does not wait for the other partition to take its own.
+  for (const partition of [0, 1]) await rig.pool(partition).namespace.snapshots.create('both');
+  await rig.move(0);
+  const { snapshots } = rig.pool(0).namespace;
+  await snapshots.delete('both');
+  t.same(await rig.checked(), [1, 0, 0]);
+  t.match(snapshots.all(), [{ name: /^moved-keys-/ }]);
+});
