@@ -30,11 +30,13 @@ export interface RunWriting extends RunAccess {
   readonly stores: readonly string[];
   /** Called for each store that fails. The others continue. */
   readonly failed: (address: string, error: OperatingError) => void;
+  /** Takes over the open client of each store that has the whole run. The default closes it. */
+  readonly keep?: (address: string, client: ObjectClient) => void;
 }
 
 /** Resolves with the run, whose `stores` are those that have all of it. There may be none. */
 export async function writeRun(options: RunWriting): Promise<Run> {
-  const { name, content, membership, connect, clock, signal, failed } = options;
+  const { name, content, membership, connect, clock, signal, failed, keep = (_, client) => client.close() } = options;
   const { from, point, level, seconds, logBytes } = content;
   const startMs = clock.monotonicMs();
   const manifest = { poolId: membership.poolId, name, from, point, level, parts: 0, bytes: 0, rows: 0, deletions: 0, seconds };
@@ -69,7 +71,10 @@ export async function writeRun(options: RunWriting): Promise<Run> {
       if (clients.size === 0) break;
     }
     await onAll((client) => writeManifest(client, manifest));
-    return { ...manifest, logBytes, stores: [...clients.keys()], durationMs: Math.round(clock.monotonicMs() - startMs) };
+    const stores = [...clients.keys()];
+    for (const [address, client] of clients) keep(address, client);
+    clients.clear();
+    return { ...manifest, logBytes, stores, durationMs: Math.round(clock.monotonicMs() - startMs) };
   } finally {
     signal?.removeEventListener('abort', close);
     close();

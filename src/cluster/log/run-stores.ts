@@ -38,6 +38,8 @@ export class RunStores {
   readonly #comparing = new Map<string, ObjectClient | undefined>();
   /** For each store, the runs that it should have and lacks. */
   readonly #lacking = new Map<string, readonly Run[]>();
+  /** One client for each store waits for the next run, because a new one must load its credentials and connect. */
+  readonly #idle = new Map<string, ObjectClient>();
   #kept: Kept | undefined;
   #hasLeftovers = false;
   #serial = 0;
@@ -76,6 +78,7 @@ export class RunStores {
     const needed = storesNeeded({ m, members }, this.appender.missingStores);
     const refused = new Map<string, OperatingError>();
     const failed = (address: string, error: OperatingError): void => void refused.set(address, error);
+    const writing = { ...this.options, content, membership, failed, connect: this.#takeClient, keep: this.#keepClient };
     const usable = (): string[] =>
       this.#candidates(members.filter(({ directory }) => !refused.has(directory))).map(({ directory }) => directory);
     for (let stores = usable(); stores.length >= needed; stores = usable()) {
@@ -83,7 +86,7 @@ export class RunStores {
       const name = runName(this.appender.epoch, ++this.#serial);
       this.#inProgress.add(name);
       try {
-        const run = await writeRun({ ...this.options, name, content, membership, failed, stores: stores.slice(0, m + 1) });
+        const run = await writeRun({ ...writing, name, stores: stores.slice(0, m + 1) });
         if (run.stores.length < Math.max(needed, Math.min(m + 1, usable().length))) continue;
         this.incomplete = run.stores.length > m ? undefined : [...refused.values()].at(-1);
         await record(run);
@@ -131,9 +134,20 @@ export class RunStores {
 
   /** The signal must have aborted. */
   async close(): Promise<void> {
-    for (const client of this.#comparing.values()) client?.close();
+    for (const client of [...this.#comparing.values(), ...this.#idle.values()]) client?.close();
     await this.#pruning.idle();
   }
+
+  readonly #takeClient = async (address: string): Promise<ObjectClient> => {
+    const client = this.#idle.get(address);
+    this.#idle.delete(address);
+    return client ?? this.options.connect(address);
+  };
+
+  readonly #keepClient = (address: string, client: ObjectClient): void => {
+    if (this.#idle.has(address) || this.options.signal?.aborted === true) client.close();
+    else this.#idle.set(address, client);
+  };
 
   async #prune(address: string, client: ObjectClient, { runs, inProgress, lastName, sparedBelow }: Kept): Promise<void> {
     checkSignal(this.options);

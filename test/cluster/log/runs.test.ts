@@ -187,3 +187,25 @@ t.test('a store that returns keeps its old runs until the new one has all its co
   t.notOk(await keeps(['s3://2', 's3://3']));
   t.notOk(await keeps(['s3://2'], new OperatingError('ENOSPC', 'the store is full')), 'unless it needs the room');
 });
+
+t.test('runs share the client of a store until it fails or the leader stops', async (t) => {
+  const own = stores.at('s3://shared');
+  const members = [{ number: 1, role: 'data', state: 'active', directory: own.address }];
+  const disks = { membership: { ...membership, members }, disk: () => ({}) } as unknown as RunStoresOptions['disks'];
+  const stopping = new AbortController();
+  const connect = t.captureFn(stores.connect);
+  const options = { ...access, disks, connect, signal: stopping.signal, log: () => undefined };
+  const runStores = new RunStores(options, { epoch: 2, missingStores: [] });
+  const add = (): Promise<Run> => runStores.write({ ...span(1, 2), pages: () => [] }, () => Promise.resolve());
+  await add();
+  await add();
+  t.equal(connect.calls.length, 1);
+  own.fault = () => 'EIO';
+  await t.rejects(add(), { code: 'EIO' });
+  own.fault = () => undefined;
+  await Promise.all([add(), add()]);
+  t.same([connect.calls.length, own.openClients], [3, 1]);
+  stopping.abort();
+  await runStores.close();
+  t.equal(own.openClients, 0);
+});
