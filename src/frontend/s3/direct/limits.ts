@@ -9,7 +9,7 @@ export const SENT_BLOB_BYTES_MIN = 128 * KiB;
 export const RELAYED_BYTES = 1 * MiB;
 /** One message can hold the answers to several calls for such pieces. */
 export const MESSAGE_BYTES_MAX = BLOB_BYTES_MAX + 1 * MiB;
-/** A transfer reports its progress this often, which also shows that its worker is alive. */
+/** A transfer that has sent nothing in an interval of this length reports its progress, which also shows that its worker is alive. */
 export const PROGRESS_MS = 1000;
 /** The first line of a connection to a transfer worker holds three numbers and a word. */
 export const FIRST_LINE_BYTES_MAX = 128;

@@ -67,17 +67,21 @@ export class Transfer {
   async #run<T>(work: () => Promise<T>): Promise<T> {
     const { clock, buffers } = this.resources;
     buffers.join();
-    const stop = repeatEvery(
-      clock,
-      PROGRESS_MS,
-      () => void this.#leader.call('progress', this.#bytes, this.#directBytes).catch(ignoreFailure),
-    );
+    // A message wakes two of the leader's processes, so the progress travels with the other calls and with the final answer.
+    let hasSent = false;
+    this.#leader.beforeSending = () => {
+      hasSent = true;
+      this.#leader.notify('progress', this.#bytes, this.#directBytes);
+    };
+    const stop = repeatEvery(clock, PROGRESS_MS, () => {
+      if (!hasSent) this.#leader.call('progress', this.#bytes, this.#directBytes).catch(ignoreFailure);
+      hasSent = false;
+    });
     try {
       return await work();
     } finally {
       stop();
       buffers.leave();
-      this.#leader.notify('progress', this.#bytes, this.#directBytes);
     }
   }
 

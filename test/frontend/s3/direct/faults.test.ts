@@ -137,6 +137,19 @@ t.test('leases', { skip }, async (t) => {
   });
 });
 
+t.test('a transfer that waits for its client keeps showing that it is alive', { skip }, async (t) => {
+  const rig = await DirectRig.open(t, etcd);
+  const headers = { ...rig.sign('PUT', 'a'), 'content-length': String(data.length) };
+  const refused = rig.send('PUT', 'a', headers, data.subarray(0, MiB)).catch(() => undefined);
+  await until('the transfer has begun', () => rig.sockets.length > 0);
+  const { control } = must(rig.sockets[0], 'it has begun');
+  let reports = 0;
+  control.on('data', () => reports++);
+  await t.resolves(until('the worker has reported twice', () => reports >= 2));
+  control.destroy();
+  (await refused)?.destroy();
+});
+
 t.test('a download outlasts its leader, and the end of its content (I5)', { skip }, async (t) => {
   const rig = await DirectRig.open(t, etcd);
   await rig.put('a', huge);
