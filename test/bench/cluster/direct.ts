@@ -1,6 +1,7 @@
 /**
  * Measures the leader's share of the processor time of large requests that another node receives. Each node counts with all its processes.
  * The stores, etcd and the client do not count. An idle node has a cost too, which weighs the more the slower the run is.
+ * The leader merges its checkpoint once for each minute of writing, so a figure from a shorter time may lack that cost.
  */
 import { Command } from 'commander';
 import { MiB } from '../../../src/base/limits.js';
@@ -15,7 +16,7 @@ const IDLE_MS = 10_000;
 const share = (part: number, rest: number): string => `${((100 * part) / (part + rest)).toFixed(1)}%`;
 const options = new Command('node dist/test/bench/cluster/direct.js')
   .option('--sizes <MIB...>', 'the sizes of the objects', ['8', '64', '256'])
-  .option('--total <MIB>', 'the data for each figure', '1024')
+  .option('--total <MIB>', 'the data for each figure', '4096')
   .option('--program <FILE>', 'the main module of another build')
   .parse()
   .opts<{ sizes: string[]; total: string; program?: string }>();
@@ -37,7 +38,7 @@ try {
   const client = new BenchClient(Number(new URL(receiver.endpoint).port), { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
   actions.unshift(() => client.close());
   await client.createBucket('bench');
-  for (const verb of ['put', 'get'] as const) await transfer(client, verb, 'warm-up', 8, Number(options.total) / 2);
+  for (const verb of ['put', 'get'] as const) await transfer(client, verb, 'warm-up', 8, Number(options.total) / 8);
   const [totalMib, rows] = [Number(options.total), [] as string[][]];
   const measure = async (act: () => Promise<void>): Promise<{ led: number; received: number; ms: number }> => {
     const startMs = performance.now();

@@ -24,6 +24,12 @@ const TRANSACTION_OBJECTS = 500;
 const OPTIONS = { name: 'growth', workingFailed: () => undefined };
 const [START, END] = [partitionPrefix(0), prefixEnd(partitionPrefix(0))];
 
+export interface Filling {
+  readonly objects: number;
+  /** The increments are as large as possible. Otherwise each transaction gets one, as a leader writes them at 250 PUTs a second. */
+  readonly bulk: boolean;
+}
+
 interface Kept {
   readonly definition: PoolDefinition;
   readonly keys: readonly { readonly key: string; readonly value: Uint8Array }[];
@@ -51,7 +57,7 @@ export async function settleCheckpoint(partition: TestPartition, pool: Pool): Pr
 }
 
 /** The first object is a real PUT, and the others get rows like its own. */
-async function fillFolder(pool: Pool, folder: string, count: number): Promise<void> {
+async function fillFolder(pool: Pool, folder: string, count: number, bulk: boolean): Promise<void> {
   const { metadataStore } = pool.namespace;
   await putObject(pool, `${folder}/first`, randomBytes(OBJECT_BYTES));
   let entry = { ino: ROOT_INO, type: 0 };
@@ -73,14 +79,15 @@ async function fillFolder(pool: Pool, folder: string, count: number): Promise<vo
       change.count(added, added * OBJECT_BYTES);
     });
     await pool.index.durable();
+    if (!bulk) await pool.log.external?.renewCheckpoint();
   }
 }
 
-async function fill(t: Teardown, objects: number, folder: string): Promise<void> {
+async function fill(t: Teardown, { objects, bulk }: Filling, folder: string): Promise<void> {
   const partition = await TestPartition.create(t, await TestEtcd.start(t), OPTIONS);
   const written = meterCheckpoints(partition);
   const pool = await partition.lead('a');
-  for (let number = 0; number < FOLDERS; number++) await fillFolder(pool, `folder-${number}`, objects / FOLDERS);
+  for (let number = 0; number < FOLDERS; number++) await fillFolder(pool, `folder-${number}`, objects / FOLDERS, bulk);
   await settleCheckpoint(partition, pool);
   await pool.close();
   const [keys = []] = (await partition.kv.transact([], [{ get: START, end: END }])).values;
@@ -91,11 +98,11 @@ async function fill(t: Teardown, objects: number, folder: string): Promise<void>
 }
 
 /**
- * Returns a partition of which the nodes a and b have replicas, and the bytes that its checkpoints took while it was filled.
+ * Returns a partition of which the nodes a and b have replicas, and the bytes that its checkpoints and all their merges took while it was filled.
  * @param folder is filled only if no earlier run has done that
  */
-export async function filledPartition(t: Teardown, objects: number, folder: string): Promise<[TestPartition, number]> {
-  if (!existsSync(join(folder, 'kept'))) await fill(t, objects, folder);
+export async function filledPartition(t: Teardown, filling: Filling, folder: string): Promise<[TestPartition, number]> {
+  if (!existsSync(join(folder, 'kept'))) await fill(t, filling, folder);
   const { definition, keys, stores, fillBytes } = deserialize(await readFile(join(folder, 'kept'))) as Kept;
   const partition = await TestPartition.create(t, await TestEtcd.start(t), OPTIONS);
   partition.definition = { ...definition, cluster: must(partition.definition.cluster, 'it is a partition') };

@@ -20,19 +20,28 @@ import { filledPartition, FOLDERS, meterCheckpoints, OBJECT_BYTES, settleCheckpo
 
 const INCREMENT_PUTS = 256;
 const WRITERS = 64;
-const ROUNDS = 7;
+/** Single starts differ by a third or more, which is nearly the growth to be detected. */
+const ROUNDS = 21;
 /** The background work of a new leader begins within 5 s. */
 const WATCHED_MS = 12_000;
 
 const options = new Command('npm run bench:growth --')
   .option('--objects <COUNT,...>', 'the sizes of the partition', '200000,2000000')
   .option('--keep <FOLDER>', 'keep the filled partitions there for later runs')
+  .option('--bulk', 'fill with the largest increments, which need the fewest merges', false)
   .option('--load', 'also let a node without a replica load the index')
   .parse()
-  .opts<{ objects: string; keep?: string; load?: boolean }>();
+  .opts<{ objects: string; keep?: string; bulk: boolean; load?: boolean }>();
 
 type Figures = Record<string, number>;
 
+interface Start {
+  readonly ms: number;
+  readonly readKib: number;
+}
+
+/** The kernel counts blocks of 512 bytes. */
+const readKib = (): number => process.resourceUsage().fsRead / 2;
 const cpuMs = (): number => (process.cpuUsage().user + process.cpuUsage().system) / 1000;
 
 async function put(pool: Pool, count: number): Promise<void> {
@@ -63,12 +72,21 @@ async function measurePuts(partition: TestPartition, pool: Pool): Promise<Figure
   for (let cycle = 0; cycle < 2; cycle++) await mergeCycle(partition, pool, (unmerged) => (unmerged < MERGE_RUNS ? 1 : INCREMENT_PUTS));
   const [written, startMs] = [meterCheckpoints(partition), cpuMs()];
   const puts = await mergeCycle(partition, pool, () => INCREMENT_PUTS);
-  return { 'checkpoint bytes for a PUT': written() / puts, 'processor µs for a PUT': (1000 * (cpuMs() - startMs)) / puts };
+  return {
+    'checkpoint bytes for a PUT, first merge only': written() / puts,
+    'processor µs for a PUT': (1000 * (cpuMs() - startMs)) / puts,
+  };
 }
 
-async function filesOf(partition: TestPartition, node: string): Promise<string[]> {
+async function filesOf(partition: TestPartition, node: string, part = '.sqlite'): Promise<string[]> {
   const { state } = partition.folders(node);
-  return (await readdir(state, { recursive: true })).filter((name) => name.includes('.sqlite')).map((name) => join(state, name));
+  return (await readdir(state, { recursive: true })).filter((name) => name.includes(part)).map((name) => join(state, name));
+}
+
+/** A reboot empties the page cache, and voids the record of the replica's last verification. */
+async function reboot(partition: TestPartition, node: string): Promise<void> {
+  for (const file of await filesOf(partition, node, 'verified')) await rm(file);
+  for (const file of await filesOf(partition, node)) await run('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0']);
 }
 
 async function caughtUp(partition: TestPartition, node: string): ReturnType<TestPartition['follow']> {
@@ -80,48 +98,50 @@ async function caughtUp(partition: TestPartition, node: string): ReturnType<Test
   return follower;
 }
 
-/** The node takes over from a leader that gets no chance to stop cleanly. Returns the new leader, and the time up to its first write. */
-async function takeOver(partition: TestPartition, old: Pool, node: string, reboots: boolean): Promise<[Pool, number]> {
+/** The node takes over from a leader that gets no chance to stop cleanly. Returns the new leader, and the cost up to its first write. */
+async function takeOver(partition: TestPartition, old: Pool, node: string, reboots: boolean): Promise<[Pool, Start]> {
   const follower = reboots ? undefined : await caughtUp(partition, node);
   await put(old, INCREMENT_PUTS);
-  if (reboots)
-    for (const file of await filesOf(partition, node))
-      await run('dd', [`of=${file}`, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0']);
+  if (reboots) await reboot(partition, node);
   // A follower writes its last entries to its file while the lease runs out.
   else await sleep(800);
-  const startMs = performance.now();
+  const [startMs, startKib] = [performance.now(), readKib()];
   await (follower ?? (await caughtUp(partition, node))).stop();
   const pool = await partition.lead(node);
   await put(pool, 1);
-  const tookMs = performance.now() - startMs;
+  const start = { ms: performance.now() - startMs, readKib: readKib() - startKib };
   await old.close().catch(ignoreFailure);
-  return [pool, tookMs];
+  return [pool, start];
 }
 
 async function measure(t: Teardown, objects: number, folder: string): Promise<Figures> {
-  const [partition, fillBytes] = await filledPartition(t, objects, folder);
+  const [partition, fillBytes] = await filledPartition(t, { objects, bulk: options.bulk }, folder);
   // A node does this in the background, once a week and after a reboot.
   const verifyFromMs = cpuMs();
-  const replica = await openPartitionReplica(partition.on('a'), () => undefined);
-  await replica.verify(() => Promise.resolve()).finally(() => replica.close());
-  const verifyMs = cpuMs() - verifyFromMs;
+  for (const node of ['a', 'b']) {
+    const replica = await openPartitionReplica(partition.on(node), () => undefined);
+    await replica.verify(() => Promise.resolve()).finally(() => replica.close());
+  }
+  const verifyMs = (cpuMs() - verifyFromMs) / 2;
   let pool = await partition.lead('a');
-  const figures: Figures = { 'checkpoint bytes for an object while filling': fillBytes / objects, ...(await measurePuts(partition, pool)) };
+  const figures: Figures = { 'checkpoint bytes for an object, all merges': fillBytes / objects, ...(await measurePuts(partition, pool)) };
   figures['processor µs to verify an object'] = (1000 * verifyMs) / objects;
   let turn = 0;
   for (const kind of ['failover', 'reboot']) {
-    const times: number[] = [];
-    while (times.length < ROUNDS) [pool, times[times.length]] = await takeOver(partition, pool, turn++ % 2 ? 'a' : 'b', kind === 'reboot');
-    figures[`${kind}, ms`] = median(times) ?? 0;
+    const starts: Start[] = [];
+    while (starts.length < ROUNDS)
+      [pool, starts[starts.length]] = await takeOver(partition, pool, turn++ % 2 ? 'a' : 'b', kind === 'reboot');
+    figures[`${kind}, ms`] = median(starts.map(({ ms }) => ms)) ?? 0;
+    if (kind === 'reboot') figures['reboot, KiB read'] = median(starts.map((start) => start.readKib)) ?? 0;
+    const watchedFromMs = cpuMs();
+    await sleep(WATCHED_MS);
+    figures[`${kind}, processor ms in the next ${WATCHED_MS / 1000} s`] = cpuMs() - watchedFromMs;
   }
-  let startMs = cpuMs();
-  await sleep(WATCHED_MS);
-  figures[`processor ms in a leader's first ${WATCHED_MS / 1000} s`] = cpuMs() - startMs;
   await pool.close();
   const sizes = await Promise.all((await filesOf(partition, 'a')).map((file) => stat(file)));
   figures['replica bytes for an object'] = sizes.reduce((sum, { size }) => sum + size, 0) / pool.namespace.status().inodes;
   if (options.load !== true) return figures;
-  startMs = cpuMs();
+  const startMs = cpuMs();
   await caughtUp(partition, 'empty');
   return { ...figures, 'processor µs to load an object': (1000 * (cpuMs() - startMs)) / objects };
 }
@@ -134,7 +154,9 @@ for (const size of sizes) {
   const root = options.keep ?? (await mkdtemp(join(tmpdir(), 'ostraka-growth-')));
   const actions: (() => Promise<void> | void)[] = options.keep === undefined ? [() => rm(root, { recursive: true })] : [];
   try {
-    results.push(await measure({ teardown: (action) => actions.unshift(action) }, Number(size), join(root, size)));
+    results.push(
+      await measure({ teardown: (action) => actions.unshift(action) }, Number(size), join(root, options.bulk ? `${size}-bulk` : size)),
+    );
   } finally {
     for (const action of actions) await action();
   }
