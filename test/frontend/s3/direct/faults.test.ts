@@ -66,7 +66,11 @@ t.test('damage reaches heal, a lost object is an error, and a missing shard is r
   await rig.s3.deleteObject({ Bucket, Key: 'a' });
   await until('it is gone', async () => (await endangered(rig)) === 0);
 
-  rig.partition.store(2).fault = () => 'ENOTCONN';
+  // If the store failed earlier, the leader's background work could take it offline before the blob is placed.
+  rig.before = (call) => {
+    if (call === 'create') rig.partition.store(2).fault = () => 'ENOTCONN';
+    return undefined;
+  };
   t.equal(await rig.put('b', data), 0, 'the leader finds the fault for itself');
   t.same([await rig.put('c', data), await rig.get('c', data)], [data.length, data.length]);
   t.equal(await endangered(rig), 2);
