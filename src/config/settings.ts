@@ -21,6 +21,7 @@ const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
 const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
 const BACKUP_KEEP_MAX = 1000;
 const UPLOAD_EXPIRY_DAYS_MAX = 3650;
+const SWITCH = new Map(Object.entries({ on: true, yes: true, true: true, 1: true, off: false, no: false, false: false, 0: false }));
 
 /** The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not dropped. */
 export const settingsSchema = v.strictObject({
@@ -35,6 +36,7 @@ export const settingsSchema = v.strictObject({
   storeTimeoutMs: v.optional(integer(storeLimits.TIMEOUT_MS_MIN, storeLimits.TIMEOUT_MS_MAX)),
   /** The zstd level, or 0 for no compression. */
   compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
+  dedup: v.optional(v.boolean()),
   /** 0 means that multipart uploads expire only by lifecycle rules. */
   uploadExpiryDays: v.optional(integer(0, UPLOAD_EXPIRY_DAYS_MAX)),
 });
@@ -54,6 +56,7 @@ export const defaultSettings: Settings = {
   auditBytes: AUDIT_BYTES_DEFAULT,
   storeTimeoutMs: storeLimits.TIMEOUT_MS,
   compressionLevel: 0,
+  dedup: false,
   uploadExpiryDays: 0,
 };
 
@@ -207,6 +210,17 @@ export const settingKeys: readonly SettingKey[] = [
     live: true,
     parse: (text) => ({ compressionLevel: parseCompression(text) }),
     format: ({ compressionLevel }) => formatCompression(compressionLevel),
+  },
+  {
+    key: 'dedup',
+    field: 'dedup',
+    summary: 'whether new data is deduplicated when the pool is idle',
+    values: 'on or off',
+    live: true,
+    parse(text) {
+      return checked(this, text, SWITCH.get(plainText(text).toLowerCase()));
+    },
+    format: ({ dedup }) => (dedup ? 'on' : 'off'),
   },
   {
     key: 'upload-expiry',

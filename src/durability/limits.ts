@@ -24,7 +24,7 @@ export const PACE_SLEEP_MS = 50;
 export const PACE_SHARE = 0.01;
 /** The share for heal, which is larger because heal restores redundancy. Blobs with no redundancy left are rebuilt at full speed. */
 export const HEAL_SHARE = 0.2;
-/** The share for a conversion, which may have to rewrite a whole pool that is never idle. */
+/** The share for a conversion, and for a deduplication that the operator starts. They may have to read a whole pool that is never idle. */
 export const CONVERT_SHARE = 0.1;
 /** A conversion ends after this many passes without progress. The second converts the blobs whose extents changed during the first. */
 export const CONVERT_IDLE_PASSES_MAX = 2;

@@ -29,6 +29,7 @@ import { QuotaKeeper } from './tree/quota-keeper.js';
 import { Renames } from './tree/rename.js';
 import { CommitScheduler } from './write/scheduler.js';
 import { Space } from './content/space.js';
+import { PoolDedup } from './dedup/pool-dedup.js';
 import { LockedFiles } from './files/locked-files.js';
 import { Unsaved } from './inodes/unsaved.js';
 import { Locker } from './locks/locker.js';
@@ -82,6 +83,7 @@ export interface Components {
   readonly replicas: PoolReplicas;
   readonly paths: PoolPaths;
   readonly classes: PoolClasses;
+  readonly dedup: PoolDedup;
   readonly loans: PoolLoans;
   readonly rangeParts: RangeParts;
   readonly rollbacks: PoolRollbacks;
@@ -150,6 +152,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
+    dedup: new PoolDedup({ ...rewriting, windows }),
     loans,
     rangeParts: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),

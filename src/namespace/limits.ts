@@ -82,6 +82,10 @@ export const FRESH_BYTES_MAX = 4 * MiB;
 export const REPACK_LIVE_SHARE = 0.5;
 /** The packs that are counted at one time, at about 200 bytes each. It exceeds the number of packs between two files of one pack. */
 export const REPACK_BLOBS_MAX = 4096;
+/** The sparse packs whose further extents may be anywhere, at about 500 bytes each. */
+export const REPACK_DISTANT_BLOBS_MAX = 32_768;
+/** The offsets of a full blob at which the repacker tests whether overlapping extents cover it: one in 4 KiB. */
+export const REPACK_SAMPLES = 2048;
 /** A scan for sparse packs is worthwhile after this many references, or this share of all files, were dropped from blobs in use. */
 export const REPACK_DROPS_MIN = 256;
 export const REPACK_DROPS_SHARE = 0.01;
@@ -216,6 +220,25 @@ export const CONVERT_EXTENTS_MAX = 32_768;
 export const CONVERT_SCAN_ROWS = 128;
 /** A conversion stops when less than this share of a class's capacity is free, so that it does not take the last room from writers. */
 export const CONVERT_FREE_SHARE = 0.02;
+
+/** Deduplication divides a full blob into this many chunks, of 1 MiB each. Smaller ones would fragment files and enlarge the table. */
+export const DEDUP_CHUNKS_PER_BLOB = 8;
+/** A part of a chunk is skipped if hashing the whole chunk would read more than this many times its size. */
+export const DEDUP_READ_FACTOR_MAX = 64;
+/** A blob is replaced if this share of its used bytes is stored elsewhere too. The rest must be written again. */
+export const DEDUP_SHARE_MIN = 0.1;
+/** A blob with this many references gains no more, so that a repack or a conversion can hold all its extents in memory. */
+export const DEDUP_REFERENCES_MAX = CONVERT_EXTENTS_MAX - 2 * PACK_EXTENTS_MAX;
+/** The size of the blobs that wait for the pack of their unique data. The longer they wait, the more of their extents change. */
+export const DEDUP_WAITING_BYTES_MAX = 64 * MiB;
+/** The entries in each cache of a run. */
+export const DEDUP_CACHE_MAX = 4096;
+/** The shards of a blob are verified again after this time, before more data shares it. */
+export const DEDUP_VERIFIED_MS = 600_000;
+/** The table of hashes is swept when this share of the examined blobs is gone. */
+export const DEDUP_STALE_SHARE = 0.25;
+/** The shared blobs that are counted at one time for the saving, at about 100 bytes each. */
+export const DEDUP_COUNTED_BLOBS_MAX = 65_536;
 
 /** The replicas of a pool. All rows stay in memory. */
 export const REPLICAS_MAX = 1000;

@@ -31,6 +31,7 @@ export class PublicComponents {
   readonly replicas: ReplicaStore;
   readonly locker: Components['locker'];
   readonly classes: Components['classes'];
+  readonly dedup: Components['dedup'];
   readonly rollbacks: Rollbacks;
   /** What moves between partitions work on. */
   readonly rangeParts: Components['rangeParts'];
@@ -55,6 +56,7 @@ export class PublicComponents {
     this.replicas = components.replicas;
     this.locker = components.locker;
     this.classes = components.classes;
+    this.dedup = components.dedup;
     this.rollbacks = components.rollbacks;
     this.rangeParts = components.rangeParts;
   }

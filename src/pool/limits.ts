@@ -55,3 +55,11 @@ export const BACKUPS_MAX = 64;
 export const SHARE_FILE_BYTES_MAX = 4096;
 /** How often a pool retries what remains to be done for its secrets. */
 export const SECRETS_POLL_MS = 30_000;
+
+/** A pool counts as idle for deduplication if nothing was read or changed for this long. */
+export const DEDUP_IDLE_MS = 10_000;
+/** A pool that is never idle is deduplicated after this time, at the pace of a scrub. Data that had to wait is retried as often. */
+export const DEDUP_OVERDUE_MS = 3_600_000;
+/** Each run and each count scans all extents, so the next one waits this many times as long as a scan takes, and at least this time. */
+export const DEDUP_PAUSE_FACTOR = 50;
+export const DEDUP_PAUSE_MS = 30_000;

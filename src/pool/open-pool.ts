@@ -203,7 +203,7 @@ class PoolOpener {
       cipher: cipherFor('export', this.#options.environment),
     });
     const backUp = (): Promise<unknown> => backups.take();
-    const common = { index, working, storage, diskSet, clock, log, passes, epoch: quorum.epoch };
+    const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
     const check = new CheckJob({ ...common, namespace, metadata, backUp, quiet: readOnly });

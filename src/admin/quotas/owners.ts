@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { parseOwnerId, type OwnerId } from '../../index/schema/owner-quota-row.js';
+import { parseOwnerId, type OwnerId } from '../../index/schema/quota-row.js';
 import { QUOTA_KINDS, quotaUsageSchema, type QuotaUsage } from '../../monitoring/api/quota-report.js';
 import { isNearlyFull } from '../../monitoring/api/quota-share.js';
 import { quotaUsage } from '../../monitoring/status/quota-usage.js';

@@ -5,7 +5,7 @@
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { ignoreFailure } from '../../base/errors.js';
-import type { OwnerId } from '../../index/schema/owner-quota-row.js';
+import type { OwnerId } from '../../index/schema/quota-row.js';
 import type { OwnerQuotas } from '../../namespace/transactions/owner-quotas.js';
 import type { Usage } from '../../namespace/transactions/quotas.js';
 import { USAGE_CALLS_PER_POLL, USAGE_POLL_MS } from './limits.js';

@@ -53,6 +53,8 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.movedLink,
   TABLES.borrowed,
   TABLES.borrowedId,
+  TABLES.chunkHash,
+  TABLES.examined,
 ]);
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */

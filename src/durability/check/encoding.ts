@@ -82,6 +82,8 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.queued]: 'queued event',
   [TABLES.unannounced]: 'unannounced file',
   [TABLES.movedLink]: 'moved link',
+  [TABLES.chunkHash]: 'chunk hash',
+  [TABLES.examined]: 'examined blob',
   [TABLES.eventWalk]: 'event walk',
 };
 const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));

@@ -4,9 +4,15 @@
  * The usage of an owner quota must be the sum of the owner's inodes, as far as they are counted.
  */
 import { plural } from '../../base/plural.js';
-import { decodeQuota, type QuotaRow } from '../../index/schema/quota-row.js';
 import { INODE_HAD_NAMES, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import { decodeOwnerQuota, parseOwnerQuotaKey, type OwnerId, type OwnerQuotaRow } from '../../index/schema/owner-quota-row.js';
+import {
+  decodeQuota,
+  type QuotaRow,
+  decodeOwnerQuota,
+  parseOwnerQuotaKey,
+  type OwnerId,
+  type OwnerQuotaRow,
+} from '../../index/schema/quota-row.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { charged, isCounted, ownersOf, ownerTitle } from '../../namespace/transactions/owner-quotas.js';

@@ -62,9 +62,14 @@ export interface JobKind {
    * @throws OperatingError EINVAL, EBUSY
    */
   check?(options: JobOptions, running?: JobOptions): void;
+  /** Returns true if a new start cancels the run that has these options, instead of joining it. */
+  yields?(running: JobOptions): boolean;
   /** Runs the job from its cursor. Resolves with the result, a JSON value of bounded size. */
   run(context: JobContext): Promise<unknown>;
 }
 
-/** The priorities of the jobs that move data: repair first, then what the operator is waiting for, then the search for damage. */
-export const JOB_PRIORITIES = { heal: 4, drain: 3, rebalance: 2, convert: 2, scrub: 1 } as const;
+/**
+ * The priorities of the jobs that move data: repair first, then what the operator is waiting for, then the search for damage, and last
+ * the saving of space.
+ */
+export const JOB_PRIORITIES = { heal: 4, drain: 3, rebalance: 2, convert: 2, scrub: 1, dedup: 0 } as const;

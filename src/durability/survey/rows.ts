@@ -24,11 +24,11 @@ import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeBucket, decodeLayoutRow } from '../../index/schema/bucket-rows.js';
 import { decodeClass, decodeClassWalk, decodeConversion, decodeDiskGroup } from '../../index/schema/class-rows.js';
+import { decodeCopies } from '../../index/schema/dedup-rows.js';
 import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
-import { decodeOwnerQuota, parseOwnerQuotaKey } from '../../index/schema/owner-quota-row.js';
 import { decodeEvent, decodeEventWalk, decodeReplication, decodeTarget, parseQueuedKey } from '../../index/schema/outbox-rows.js';
-import { decodeQuota } from '../../index/schema/quota-row.js';
+import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from '../../index/schema/quota-row.js';
 import { decodeReceived, decodeReplica } from '../../index/schema/replica-rows.js';
 import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
 import {
@@ -227,6 +227,8 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.borrowed, decodeBorrowed],
   [TABLES.borrowedId, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
   [TABLES.lent, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
+  [TABLES.chunkHash, ({ value }) => decodeCopies(value)],
+  [TABLES.examined, ({ key, value }) => [parseBlobKey(key), decodeNumber(value)]],
   [TABLES.accessKey, decodeAccessKey],
   [TABLES.bucket, decodeBucket],
   [TABLES.layout, decodeLayoutRow],

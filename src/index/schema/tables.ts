@@ -1,5 +1,5 @@
 /**
- * Defines the tables of the key space, and builds and parses their keys. README.md lists them. Tags are letters, so that a dump is
+ * Defines the tables of the key space, and builds and parses their keys. README.md lists them. Tags are printable, so that a dump is
  * readable. A tag is never reused with another meaning.
  */
 import type { BlobId } from '../../base/data/ids.js';
@@ -11,6 +11,8 @@ const tag = (letter: string): number => letter.charCodeAt(0);
 
 /** Table tags, the first byte of each key. */
 export const TABLES = {
+  chunkHash: tag('#'),
+  examined: tag('='),
   provider: tag('5'),
   trustPolicy: tag('6'),
   borrowed: tag('7'),

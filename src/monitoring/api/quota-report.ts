@@ -1,7 +1,7 @@
 /** The usage of a quota, as the commands, the console and the metrics show it. */
 import * as v from 'valibot';
 import { about, count, flag, text, type Infer } from '../../base/data/schemas.js';
-import { OWNER_KINDS } from '../../index/schema/owner-quota-row.js';
+import { OWNER_KINDS } from '../../index/schema/quota-row.js';
 import { STATUS_QUOTAS_MAX } from '../limits.js';
 
 export const QUOTA_KINDS = ['bucket', ...OWNER_KINDS, 'directory'] as const;

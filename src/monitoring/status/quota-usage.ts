@@ -1,6 +1,5 @@
 /** Describes the usage of all quotas of a pool. It reads only what is in memory. */
-import { parseOwnerId } from '../../index/schema/owner-quota-row.js';
-import type { QuotaRow } from '../../index/schema/quota-row.js';
+import { parseOwnerId, type QuotaRow } from '../../index/schema/quota-row.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { isCounting } from '../../namespace/transactions/owner-quotas.js';
 import type { Usage } from '../../namespace/transactions/quotas.js';

@@ -27,7 +27,7 @@ import { lastSavedInode } from '../packing/extent-class.js';
 import { conversionOf, queueConversion, queuedConversion } from '../transactions/class-watch.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { blobUserOf, locationOf } from './blob-users.js';
+import { blobUserOf, locationOf } from '../packing/blob-users.js';
 
 /** The older versions or saved rows of one step. Each needs a lookup of its path. */
 const PATH_ROWS = 64;

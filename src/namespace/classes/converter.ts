@@ -16,8 +16,8 @@ import { extentKey, parseNumberKey, tableRange, TABLES } from '../../index/schem
 import type { Space } from '../content/space.js';
 import { CONVERT_EXTENTS_MAX, CONVERT_FREE_SHARE, CONVERT_SCAN_ROWS, PACK_BYTES_MAX, PACK_EXTENTS_MAX } from '../limits.js';
 import { queuedConversion } from '../transactions/class-watch.js';
-import { BlobRewriter, sourceOf, type RewriterOptions, type Source } from './blob-rewriter.js';
-import { BlobUsers, blobUserOf, locationOf, referencesTo, type BlobUser } from './blob-users.js';
+import { BlobRewriter, sourceOf, type RewriterOptions, type Source } from '../packing/blob-rewriter.js';
+import { BlobUsers, blobUserOf, locationOf, referencesTo, unchangedUsers, type BlobUser } from '../packing/blob-users.js';
 
 export interface ConverterOptions extends RewriterOptions {
   readonly space: Space;
@@ -154,11 +154,7 @@ class Pass {
   async #convertBlob(blob: BlobId, found: readonly BlobUser[]): Promise<void> {
     const { metadataStore, storage } = this.options;
     await this.control.pause();
-    const users: BlobUser[] = [];
-    for (const user of found) {
-      if ((await metadataStore.index.get(user.key))?.equals(user.value) === true) users.push(user);
-      await this.#count(1);
-    }
+    const users = await unchangedUsers(metadataStore, found, this.control.pause);
     const location = await locationOf(metadataStore, blob);
     if (location === undefined) return;
     // An extent that is left behind would no longer share its data with the others, so the next pass searches once more.

@@ -48,6 +48,8 @@ export function savedContent(ino: number, id: number): Content {
   return { ino, generation: SAVED_GENERATION + id };
 }
 
+export const bytesOfSpans = (spans: readonly Span[]): number => spans.reduce((sum, { start, end }) => sum + end - start, 0);
+
 export function clipped<T extends Span>(spans: readonly T[], start: number, end: number): T[] {
   return spans.flatMap((span) =>
     span.end > start && span.start < end ? { ...span, start: Math.max(span.start, start), end: Math.min(span.end, end) } : [],

@@ -8,7 +8,7 @@
  *   open ──freeze──▶ frozen ──committed──▶ (dropped)
  *     └──────────poison──────┴──────────▶ dead
  */
-import type { OwnerId } from '../../index/schema/owner-quota-row.js';
+import type { OwnerId } from '../../index/schema/quota-row.js';
 import { assert } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
 import { NO_PLACE } from '../../base/data/slot-table.js';

@@ -38,6 +38,7 @@ import {
   REPACK_DROPS_SHARE,
   REPACK_INTERVAL_MS,
 } from '../limits.js';
+import { BlobRewriter } from './blob-rewriter.js';
 import { PackQueue, type Pack } from './pack-queue.js';
 import { SavedQueue } from './saved-queue.js';
 
@@ -95,6 +96,7 @@ export class Packer {
     this.#repacker = new Repacker({
       ...options,
       packs: this.#packs,
+      rewriter: new BlobRewriter(options),
       stopped: () => this.#stopped || !options.storage.storesInFull,
       between: () => this.#keepUp(),
     });

@@ -23,6 +23,7 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import { packedRow, type Packed, type PackStore } from './pack-store.js';
 import type { Space } from '../content/space.js';
 import {
+  CONVERT_EXTENTS_MAX,
   DEFRAGMENTED_BYTES_MAX,
   DEFRAGMENTED_FREE_SHARE,
   FRAGMENTS_MIN,
@@ -33,12 +34,15 @@ import {
   REPACK_READS_MAX,
   SHARED_BYTES_SHARE,
 } from '../limits.js';
+import { sourceOf, type BlobRewriter, type Source } from './blob-rewriter.js';
+import { blobUserOf, locationOf, type BlobUser } from './blob-users.js';
 import { SparsePacks, type SparsePack } from './sparse-packs.js';
 
 export interface RepackerOptions {
   readonly metadataStore: MetadataStore;
   readonly storage: Storage;
   readonly packs: PackStore;
+  readonly rewriter: BlobRewriter;
   readonly space: Space;
   readonly pins: Pins;
   readonly clock: Clock;
@@ -77,7 +81,7 @@ export class Repacker {
   async run(): Promise<Repacked> {
     const { metadataStore, storage, clock, stopped, between, space } = this.#options;
     const done: Repacked = { sparsePacks: 0, windows: 0, windowBytes: 0 };
-    const sparse = new SparsePacks(metadataStore, clock);
+    const sparse = new SparsePacks(metadataStore, clock, storage.blobBytesMax);
     const fragments = new Fragments(storage.blobBytesMax, storage.smallBytesMax);
     const { usableFreeBytes } = await space.capacity();
     const limits = { from: this.#from, bytesMax: Math.min(DEFRAGMENTED_BYTES_MAX, usableFreeBytes * DEFRAGMENTED_FREE_SHARE) };
@@ -113,26 +117,38 @@ export class Repacker {
     return done;
   }
 
-  /** Combines the live data of several packs. */
+  /** Combines the live data of several packs. Extents that overlap go through the rewriter, so that they still share their data. */
   async #repack(packs: readonly SparsePack[], done: Repacked): Promise<void> {
-    const { storage, stopped, between } = this.#options;
-    const rows = await this.#extentsOf(packs);
-    for (const group of groupsOf(packs, storage.blobBytesMax)) {
-      if (stopped()) return;
-      done.sparsePacks += group.length;
-      const live = group.flatMap(({ blob }) => rows.get(blob) ?? []);
-      if (live.length > 0) await this.#store(await this.#read(live));
-      await between();
+    const { metadataStore, storage, rewriter, clock, stopped, between } = this.#options;
+    const found = await this.#extentsOf(packs);
+    const plain: Source[] = [];
+    const shared = new Map<number, Source[]>();
+    for (const [blob, users] of found) {
+      const source = sourceOf(blob, users);
+      if (source.bytes === users.reduce((sum, { extent }) => sum + extent.bytes, 0)) plain.push(source);
+      else {
+        const { number } = metadataStore.classes.get((await locationOf(metadataStore, blob))?.storageClass);
+        if (shared.get(number)?.push(source) === undefined) shared.set(number, [source]);
+        await clock.yield();
+      }
     }
+    for (const [storageClass, sources] of [[undefined, plain] as const, ...shared])
+      for (const group of groupsOf(sources, storage.blobBytesMax)) {
+        if (stopped()) return;
+        done.sparsePacks += group.length;
+        if (storageClass !== undefined) await rewriter.rewrite(group, storageClass);
+        else await this.#store(await this.#read(group.flatMap(({ blob }) => found.get(blob) ?? [])));
+        await between();
+      }
   }
 
   /**
    * Returns the current extent rows of these packs. The packs of a randomly written file are spread all over it, so one pass finds them
    * all.
    */
-  async #extentsOf(packs: readonly SparsePack[]): Promise<Map<BlobId, Row[]>> {
+  async #extentsOf(packs: readonly SparsePack[]): Promise<Map<BlobId, BlobUser[]>> {
     const { metadataStore, clock, stopped, between } = this.#options;
-    const found = new Map<BlobId, Row[]>(packs.map(({ blob }) => [blob, []]));
+    const found = new Map<BlobId, BlobUser[]>(packs.map(({ blob }) => [blob, []]));
     for (const { firstKey, lastKey } of keyRangesOf(packs)) {
       const range = { ...tableRange(TABLES.extent, CHANGE_STEP_ROWS), start: firstKey, end: keyAfter(lastKey) };
       for await (const rows of pages(metadataStore.index, range, clock)) {
@@ -140,7 +156,8 @@ export class Repacker {
         for (const row of rows) {
           const extent = this.#readable(row);
           const own = extent?.kind === 'blob' ? found.get(extent.blob) : undefined;
-          if (own !== undefined && own.length < PACK_EXTENTS_MAX) own.push(row);
+          const user = own !== undefined && own.length < CONVERT_EXTENTS_MAX ? blobUserOf(metadataStore, row) : undefined;
+          if (user !== undefined) own?.push(user);
         }
         await between();
       }
@@ -294,8 +311,8 @@ function keyRangesOf(packs: readonly SparsePack[]): Pick<SparsePack, 'firstKey' 
 }
 
 /** Groups neighbouring packs whose live data fits in one blob. */
-function groupsOf(packs: readonly SparsePack[], blobBytesMax: number): SparsePack[][] {
-  const groups: SparsePack[][] = [];
+function groupsOf(packs: readonly Source[], blobBytesMax: number): Source[][] {
+  const groups: Source[][] = [];
   for (const pack of packs) {
     const group = groups.at(-1);
     if (group !== undefined && fits(group, pack, blobBytesMax)) group.push(pack);
@@ -304,10 +321,10 @@ function groupsOf(packs: readonly SparsePack[], blobBytesMax: number): SparsePac
   return groups;
 }
 
-function fits(group: readonly SparsePack[], pack: SparsePack, blobBytesMax: number): boolean {
+function fits(group: readonly Source[], pack: Source, blobBytesMax: number): boolean {
   return (
-    group.reduce((sum, { liveBytes }) => sum + liveBytes, pack.liveBytes) <= Math.min(PACK_BYTES_MAX, blobBytesMax) &&
-    group.reduce((sum, { extents }) => sum + extents, pack.extents) <= PACK_EXTENTS_MAX
+    group.reduce((sum, { bytes }) => sum + bytes, pack.bytes) <= Math.min(PACK_BYTES_MAX, blobBytesMax) &&
+    group.reduce((sum, { users }) => sum + users.length, pack.users.length) <= PACK_EXTENTS_MAX
   );
 }
 

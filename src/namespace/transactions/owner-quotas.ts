@@ -17,7 +17,7 @@ import {
   parseOwnerQuotaKey,
   type OwnerId,
   type OwnerQuotaRow,
-} from '../../index/schema/owner-quota-row.js';
+} from '../../index/schema/quota-row.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { QuotaError } from '../api/quota-error.js';
 import { QUOTAS_MAX } from '../limits.js';

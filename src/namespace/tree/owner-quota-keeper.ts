@@ -11,7 +11,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { orElse, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { changedInode, decodeInode, hasName, type InodeRow } from '../../index/schema/inode-row.js';
-import { isOwnerId, type OwnerId } from '../../index/schema/owner-quota-row.js';
+import { isOwnerId, type OwnerId } from '../../index/schema/quota-row.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';

@@ -3,7 +3,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import type { Templates } from '../../cluster/partitions/new-partition.js';
 import { defaultSettings, type StoredSettings } from '../../config/settings.js';
 import type { TargetRow } from '../../index/schema/outbox-rows.js';
-import type { OwnerId } from '../../index/schema/owner-quota-row.js';
+import type { OwnerId } from '../../index/schema/quota-row.js';
 import { settingsRevisionKey } from '../../index/schema/pool-rows.js';
 import type { ClassDefinition } from '../../namespace/classes/pool-classes.js';
 import type { Pool } from '../../pool/pool.js';

@@ -113,6 +113,7 @@ export class JobRunner {
     const kind = this.#kind(name);
     kind.check?.(options);
     if (kind.readsOnly !== true && !this.#mayWrite) throw readOnlyError('EROFS');
+    if (kind.yields?.(this.optionsOf(name) ?? {}) === true) await this.cancel(name);
     let run = this.#runs.get(name);
     // A run that is ending cannot take new options, so wait and start another.
     while (run !== undefined && (run.finished || run.ending === 'cancel')) {
@@ -157,6 +158,11 @@ export class JobRunner {
     run.ending = 'cancel';
     run.wake();
     await run.ended;
+  }
+
+  /** Returns the options of the run in progress. */
+  optionsOf(name: string): JobOptions | undefined {
+    return this.#runs.get(name)?.options;
   }
 
   isActive(name: string): boolean {

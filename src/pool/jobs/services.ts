@@ -18,6 +18,7 @@ import { Heal, type HealResult } from '../../durability/repair/heal.js';
 import { FullScrub } from '../../durability/metadata/full-scrub.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import { Convert } from '../../durability/repair/convert.js';
+import { Dedup } from '../../durability/space/dedup.js';
 import { freeStranded } from '../../durability/space/orphans.js';
 import { SearchScope } from '../../durability/space/search-scope.js';
 import { Rebalance } from '../../durability/repair/rebalance.js';
@@ -31,6 +32,7 @@ import type { DamageReport, SegmentFilter, Storage } from '../../storage/api/sto
 import { BackupRenewal, type RenewalOptions } from './backup-renewal.js';
 import { pathsOfBlobs } from './blob-paths.js';
 import { ConversionStarter } from './conversion-starter.js';
+import { DedupStarter, type DedupStarterOptions } from './dedup-starter.js';
 import type { JobRunner } from './jobs.js';
 import type { LastPasses } from './last-passes.js';
 
@@ -66,6 +68,7 @@ export interface ServicesOptions extends Pick<RenewalOptions, 'backups' | 'exter
   readonly passes?: LastPasses | undefined;
   readonly clock: Clock;
   readonly log: Log;
+  readonly settings: DedupStarterOptions['settings'];
   readonly epoch: number;
   /** The last session did not end cleanly. */
   readonly strandedPossible: boolean;
@@ -87,6 +90,7 @@ export class Services {
   readonly #heal: Heal;
   readonly #drain: Drain;
   readonly #conversion: ConversionStarter;
+  readonly #dedup: DedupStarter;
   /** Only a partition of a cluster limits its search for stranded records. */
   readonly #scope: SearchScope | undefined;
   readonly #damaged = new Map<BlobId, Set<number>>();
@@ -145,6 +149,8 @@ export class Services {
     const hurry = (): void => this.renewal.hurry();
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));
+    jobs.register(new Dedup({ ...movers, renewal: this.renewal, collector: this.#collector, onDamage: (damage) => this.damaged(damage) }));
+    this.#dedup = new DedupStarter(options);
     diskSet.onChange((_, disk) => {
       // Records that were freed while a disk was offline are still on it.
       this.#strandedPossible = true;
@@ -194,6 +200,7 @@ export class Services {
       (await this.#collector.reclaim()) || ((await this.renewal.releaseNow()) && this.#collector.reclaim());
     this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
+    this.#dedup.start();
     this.#compactor.start();
     this.#options.metadata.start();
     this.#loop = this.#run();
@@ -238,7 +245,7 @@ export class Services {
     this.#stopped = true;
     this.#stopSaving?.();
     this.#wake();
-    await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop(), this.renewal.stop()]);
+    await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop(), this.renewal.stop(), this.#dedup.stop()]);
     await this.#compactor.stop();
     await this.#collector.stop();
     await Promise.all([this.#loop, this.#saving]);

@@ -1,6 +1,5 @@
 /** Defines the cases of check.test.ts for damaged quotas. */
-import { encodeOwnerQuota, ownerQuotaKey } from '../../../src/index/schema/owner-quota-row.js';
-import { encodeQuota } from '../../../src/index/schema/quota-row.js';
+import { encodeOwnerQuota, ownerQuotaKey, encodeQuota } from '../../../src/index/schema/quota-row.js';
 import * as tables from '../../../src/index/schema/tables.js';
 import { inos, putInode, putQuota, quotaOf, type Case } from './check-pool.js';
 

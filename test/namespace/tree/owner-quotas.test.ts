@@ -5,7 +5,7 @@ import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { followUsage, ownUsage } from '../../../src/cluster/partitions/shared-usage.js';
 import { inodeKey } from '../../../src/index/schema/tables.js';
-import type { OwnerId } from '../../../src/index/schema/owner-quota-row.js';
+import type { OwnerId } from '../../../src/index/schema/quota-row.js';
 import type { Caller, Ino } from '../../../src/namespace/api/namespace.js';
 import type { Owner, Part, Upload } from '../../../src/namespace/api/object-store.js';
 import { isCounting } from '../../../src/namespace/transactions/owner-quotas.js';

@@ -57,6 +57,7 @@ async function running(test: Tap, strandedPossible: boolean): Promise<Running> {
     }),
     backups: { completeStamp: 0, renew: unused, lacksCopies: () => Promise.resolve(false) },
     external: undefined,
+    settings: () => ({ dedup: false }),
     clock,
     log,
     strandedPossible,

@@ -46,6 +46,20 @@ export async function referencesTo(metadataStore: MetadataStore, blob: BlobId): 
   }
 }
 
+/** Returns the extents whose rows are still as they were read. @param pause is called after each page */
+export async function unchangedUsers(
+  { index }: MetadataStore,
+  found: readonly BlobUser[],
+  pause: () => Promise<void>,
+): Promise<BlobUser[]> {
+  const users: BlobUser[] = [];
+  for (const [at, user] of found.entries()) {
+    if ((await index.get(user.key))?.equals(user.value) === true) users.push(user);
+    if ((at + 1) % CONVERT_SCAN_ROWS === 0) await pause();
+  }
+  return users;
+}
+
 interface Wanted {
   /** How many extents to find. */
   readonly count: number;

@@ -9,14 +9,16 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
 import type { Pins } from '../../base/data/pins.js';
 import { OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { encodeExtent } from '../../index/schema/extent-row.js';
+import { extentKey, parseExtentKey } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { KeptBlobs } from '../content/kept-blobs.js';
 import type { BlobWriter } from '../content/blob-writer.js';
-import type { Span } from '../content/saved-ranges.js';
+import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
@@ -53,11 +55,17 @@ export function sourceOf(blob: BlobId, unordered: readonly BlobUser[]): Source {
     if (last !== undefined && start <= last.end) last.end = Math.max(last.end, start + bytes);
     else spans.push({ start, end: start + bytes });
   }
-  return { blob, users, spans, bytes: spans.reduce((sum, { start, end }) => sum + end - start, 0) };
+  return { blob, users, spans, bytes: bytesOfSpans(spans) };
+}
+
+/** An extent, and those that take its place. They cover the same range of the file. */
+export interface Moved {
+  readonly user: BlobUser;
+  readonly extents: readonly BlobUser['extent'][];
 }
 
 /** An extent, and the offset of its data in the new blob. */
-interface Moved {
+interface Placed {
   readonly user: BlobUser;
   readonly blobOffset: number;
 }
@@ -79,9 +87,17 @@ export class BlobRewriter {
    * @throws OperatingError if the blob cannot be stored with all of its shards; nothing has changed then
    */
   async rewrite(sources: readonly Source[], storageClass: number): Promise<Rewritten> {
-    const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
-    const { parts, moved, blobBytes, unreadable } = await this.#readAll(sources);
+    const { parts, placed, blobBytes, unreadable } = await this.#readAll(sources);
     if (blobBytes === 0) return { extentBytes: 0, blobBytes, unreadable };
+    const extentBytes = await this.withNewBlob(parts, storageClass, ({ blob }) =>
+      this.move(placed.map(({ user, blobOffset }) => ({ user, extents: [{ ...user.extent, blob, blobOffset }] }))),
+    );
+    return { extentBytes, blobBytes, unreadable };
+  }
+
+  /** Stores a blob, and holds a reference to it while `work` runs. It fails as `rewrite` does. */
+  async withNewBlob<T>(parts: readonly Buffer[], storageClass: number, work: (location: Location) => Promise<T>): Promise<T> {
+    const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
     const stored = await writer.gather(parts, storageClass);
     const { blob } = stored.location;
     const writeBackId = newWriteBackId();
@@ -92,22 +108,30 @@ export class BlobRewriter {
       await writer.abandon(stored);
       throw error;
     }
-    let extentBytes = 0;
     try {
-      for (let at = 0; at < moved.length; at += CHANGE_STEP_ROWS) {
-        const step = moved.slice(at, at + CHANGE_STEP_ROWS);
-        extentBytes += (await metadataStore.change((change) => this.#replace(change, blob, step))).value;
-        await clock.yield();
-      }
+      return await work(stored.location);
     } finally {
       await abortWriteBack(metadataStore, writeBackId, clock);
     }
-    return { extentBytes, blobBytes, unreadable };
   }
 
-  async #readAll(sources: readonly Source[]): Promise<{ parts: Buffer[]; moved: Moved[] } & Omit<Rewritten, 'extentBytes'>> {
+  /**
+   * Replaces the extents whose rows have not changed, and returns their length.
+   * @param allows is asked in the transaction of each step
+   */
+  async move(moved: readonly Moved[], allows?: (step: readonly Moved[]) => Promise<boolean>): Promise<number> {
+    const { metadataStore, clock } = this.options;
+    let bytes = 0;
+    for (const step of stepsOf(moved)) {
+      bytes += (await metadataStore.change(async (change) => ((await allows?.(step)) === false ? 0 : this.#replace(change, step)))).value;
+      await clock.yield();
+    }
+    return bytes;
+  }
+
+  async #readAll(sources: readonly Source[]): Promise<{ parts: Buffer[]; placed: Placed[] } & Omit<Rewritten, 'extentBytes'>> {
     const parts: Buffer[] = [];
-    const moved: Moved[] = [];
+    const placed: Placed[] = [];
     let blobBytes = 0;
     let unreadable: string | undefined;
     for (const source of sources) {
@@ -119,12 +143,12 @@ export class BlobRewriter {
       let next = 0;
       for (const { start, end } of source.spans) {
         for (let user = source.users[next]; user !== undefined && user.extent.blobOffset < end; user = source.users[++next])
-          moved.push({ user, blobOffset: blobBytes + user.extent.blobOffset - start });
+          placed.push({ user, blobOffset: blobBytes + user.extent.blobOffset - start });
         blobBytes += end - start;
       }
       parts.push(data);
     }
-    return { parts, moved, blobBytes, unreadable };
+    return { parts, placed, blobBytes, unreadable };
   }
 
   /** Returns the spans joined together, or undefined if the blob is gone. One read is cheaper than many, even with the gaps. */
@@ -144,14 +168,17 @@ export class BlobRewriter {
   }
 
   /** Returns the length of the extents that it has replaced. */
-  async #replace(change: MetadataTransaction, blob: BlobId, step: readonly Moved[]): Promise<number> {
+  async #replace(change: MetadataTransaction, step: readonly Moved[]): Promise<number> {
     exemptFromLocks(change, 'layout');
     let bytes = 0;
-    for (const { user, blobOffset } of step) {
+    for (const { user, extents } of step) {
       const { key, value, ino, extent } = user;
       if ((await change.get(key))?.equals(value) !== true) continue;
-      change.put(key, encodeExtent({ ...extent, blob, blobOffset }));
-      change.addReferences(blob, 1);
+      const { generation } = parseExtentKey(key);
+      for (const part of extents) {
+        change.put(extentKey(ino, generation, part.offset), encodeExtent(part));
+        change.addReferences(part.blob, 1);
+      }
       await this.options.kept.leave(change, extent.blob);
       change.onCommit(() => {
         const active = this.options.activeInodes.get(ino);
@@ -160,5 +187,15 @@ export class BlobRewriter {
       bytes += extent.bytes;
     }
     return bytes;
+  }
+}
+
+function* stepsOf(moved: readonly Moved[]): Generator<readonly Moved[]> {
+  let [first, rows] = [0, 0];
+  for (const [at, { extents }] of moved.entries()) {
+    rows += extents.length;
+    if (rows < CHANGE_STEP_ROWS && at < moved.length - 1) continue;
+    yield moved.slice(first, at + 1);
+    [first, rows] = [at + 1, 0];
   }
 }

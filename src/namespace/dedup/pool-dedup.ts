@@ -1,0 +1,50 @@
+/** Deduplication, as the job and the status use it. README.md has the design. */
+import { savingKey, savingSchema, type Saving } from '../../index/schema/dedup-rows.js';
+import { encodeSetting, jsonSetting } from '../../index/schema/pool-rows.js';
+import { HashTable } from './hash-table.js';
+import type { DedupParts, DedupRun } from './parts.js';
+import { Pass } from './pass.js';
+import { countSavedBytes } from './saving.js';
+
+export class PoolDedup {
+  /** The time that the last count took, without its pauses. */
+  countMs = 0;
+  readonly #table: HashTable;
+
+  constructor(private readonly parts: DedupParts) {
+    this.#table = new HashTable(parts);
+  }
+
+  /** The data of all files, versions and snapshots. Shared data counts once for each. */
+  get contentBytes(): number {
+    const { counters, snapshots } = this.parts.metadataStore;
+    return counters.usedBytes + snapshots.totals.savedBytes;
+  }
+
+  /** Only one pass may run at a time. */
+  pass(run: DedupRun): Promise<void> {
+    return new Pass(this.parts, this.#table, run).all();
+  }
+
+  /** Returns the last count, or undefined if the pool was never deduplicated. */
+  saving(): Promise<Saving | undefined> {
+    return jsonSetting(this.parts.metadataStore.index, savingKey(), savingSchema);
+  }
+
+  /** Removes the hashes of deleted data, and counts and records the saving. */
+  async count(pause: () => Promise<void>): Promise<Saving> {
+    const { metadataStore, clock } = this.parts;
+    const { contentBytes } = this;
+    await this.#table.sweep(pause);
+    let [workMs, sinceMs] = [0, clock.monotonicMs()];
+    const savedBytes = await countSavedBytes(metadataStore, async () => {
+      workMs += clock.monotonicMs() - sinceMs;
+      await pause();
+      sinceMs = clock.monotonicMs();
+    });
+    this.countMs = workMs;
+    const saving = { savedBytes, contentBytes, countedAt: clock.now().seconds };
+    await metadataStore.change((change) => change.put(savingKey(), encodeSetting(JSON.stringify(saving))));
+    return saving;
+  }
+}

@@ -1,0 +1,103 @@
+/**
+ * Starts the dedup job in idle time, if the setting asks for that and the pool has new data. In a pool that was ever deduplicated, it also
+ * counts the saving again when the amount of data has changed.
+ */
+import type { Clock } from '../../base/async/clock.js';
+import { Repeater } from '../../base/async/repeater.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { Pace } from '../../durability/jobs/pace.js';
+import { PACE_SHARE } from '../../durability/limits.js';
+import type { DedupResult } from '../../durability/space/dedup.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { isUndecided } from '../../index/schema/pool-rows.js';
+import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { Storage } from '../../storage/api/storage.js';
+import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
+import type { JobRunner } from './jobs.js';
+
+export interface DedupStarterOptions {
+  readonly index: IndexStore;
+  readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity'>;
+  readonly storage: Pick<Storage, 'nextBlob' | 'storesInFull'>;
+  readonly jobs: JobRunner;
+  readonly settings: () => { readonly dedup: boolean };
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class DedupStarter {
+  readonly #repeater: Repeater;
+  /** The sum of the requests and commits at the previous round. */
+  #events = 0;
+  /** When the pool was last idle, or was treated as idle. */
+  #idleMs: number;
+  /** When a run or a count was last in progress. */
+  #workedMs = -Infinity;
+  /** `Storage.nextBlob` at the start of the last automatic run. */
+  #nextBlob: number | undefined;
+
+  constructor(private readonly options: DedupStarterOptions) {
+    const { clock, log } = options;
+    this.#idleMs = clock.monotonicMs();
+    this.#repeater = new Repeater({ clock, log, what: 'starting dedup', intervalMs: DEDUP_IDLE_MS, round: () => this.#round() });
+  }
+
+  start(): void {
+    this.#repeater.start();
+  }
+
+  stop(): Promise<void> {
+    return this.#repeater.stop();
+  }
+
+  async #round(): Promise<void> {
+    const { index, namespace, storage, jobs, settings, clock } = this.options;
+    const { activity, dedup } = namespace;
+    const [nowMs, events] = [clock.monotonicMs(), activity.requests + index.headPosition];
+    const isIdle = events === this.#events && activity.inFlight === 0;
+    this.#events = events;
+    if (jobs.isActive('dedup')) {
+      this.#workedMs = nowMs;
+      if (settings().dedup || jobs.optionsOf('dedup')?.automatic !== true) return;
+      return jobs.cancel('dedup');
+    }
+    if (!index.writable || nowMs - this.#workedMs < Math.max(DEDUP_PAUSE_MS, DEDUP_PAUSE_FACTOR * dedup.countMs)) return;
+    if (!isIdle && nowMs - this.#idleMs < DEDUP_OVERDUE_MS) return;
+    this.#idleMs = nowMs;
+    const saving = await dedup.saving();
+    const hasChanged = saving !== undefined && saving.contentBytes !== dedup.contentBytes;
+    if (settings().dedup && storage.storesInFull && !(await isUndecided(index)) && this.#hasWork(hasChanged)) {
+      this.#nextBlob = storage.nextBlob;
+      if (!jobs.isActive('dedup')) await jobs.start('dedup', { automatic: true });
+    } else if (hasChanged) await this.#count();
+    else return;
+    this.#workedMs = clock.monotonicMs();
+  }
+
+  /** A run that failed or was cancelled is repeated only after a long time, and so is one that left data if nothing is new. */
+  #hasWork(hasChanged: boolean): boolean {
+    const { storage, jobs, clock } = this.options;
+    const [last] = jobs.history('dedup');
+    if (last === undefined) return true;
+    const isOld = Math.abs(clock.now().seconds - last.finishedAt) * 1000 >= DEDUP_OVERDUE_MS;
+    const result = last.result as DedupResult | null;
+    if (result === null) return isOld;
+    return hasChanged || storage.nextBlob !== this.#nextBlob || (isOld && result.leftBytes > 0);
+  }
+
+  /** A count that fails leaves the previous one, whose age the status shows. */
+  async #count(): Promise<void> {
+    const { namespace, jobs, clock } = this.options;
+    const pace = new Pace({ clock, usage: namespace.activity, share: PACE_SHARE });
+    const mustEnd = (): boolean => this.#repeater.stopped || jobs.isActive('dedup');
+    let sinceMs = clock.monotonicMs();
+    const counting = namespace.dedup.count(async () => {
+      await pace.after(clock.monotonicMs() - sinceMs, 0, mustEnd);
+      await clock.yield();
+      if (mustEnd()) refuse('ECANCELED', 'the count was interrupted');
+      sinceMs = clock.monotonicMs();
+    });
+    await counting.catch(ignoreFailure);
+  }
+}
