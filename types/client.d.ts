@@ -79,6 +79,8 @@ export interface Operations {
       mountpoint: string | null;
       /** While the pool is not mounted: the verb of the command that has it open, or null. */
       work: string | null;
+      /** It is present until the daemon has started all its services. */
+      starting?: boolean;
       disks: ReadonlyArray<{
         path: string;
         id: string;
@@ -546,6 +548,7 @@ export interface Operations {
         auditBytes?: 0 | number;
         storeTimeoutMs?: number;
         compressionLevel?: number;
+        dedup?: boolean;
         uploadExpiryDays?: number;
       };
     };
@@ -560,6 +563,7 @@ export interface Operations {
         auditBytes?: 0 | number;
         storeTimeoutMs?: number;
         compressionLevel?: number;
+        dedup?: boolean;
         uploadExpiryDays?: number;
       };
       /** The settings that take effect at the next mount. */

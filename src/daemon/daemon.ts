@@ -66,6 +66,7 @@ export class Daemon {
   readonly #tasks = new Tasks();
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
+  #started = false;
   #released = false;
   #stopReachabilityChecks: Cancel | undefined;
   #handingOver = false;
@@ -93,6 +94,7 @@ export class Daemon {
   async start(): Promise<void> {
     try {
       await this.#open();
+      this.#started = true;
       measureLoop();
     } catch (error) {
       await this.#close().catch(ignoreFailure);
@@ -241,6 +243,7 @@ export class Daemon {
   async status(): Promise<StatusReport> {
     const { definition, mountpoint, mountOptions } = this.#options;
     const pool = must(this.#pool, 'an open pool has a status');
+    const start = this.#started ? {} : { starting: true };
     const report = await reportPool({
       pool,
       name: definition.name,
@@ -262,7 +265,7 @@ export class Daemon {
       frontEnd: this.#session.mount === undefined ? null : reportFrontEnd(this.#session.mount, loopDelay()),
     });
     const uploads = summariseUploads((await pool.namespace.objects.uploads.totals()).values());
-    return { ...(this.#monitoring?.events.annotate(report) ?? report), uploads, console: this.#monitoring?.web.report ?? null };
+    return { ...(this.#monitoring?.events.annotate(report) ?? report), ...start, uploads, console: this.#monitoring?.web.report ?? null };
   }
 
   /** Sends a request through the mount, and hangs as long as that request does. Resolves at once if nothing is mounted. */

@@ -231,6 +231,7 @@ export const statusReportSchema = v.object({
   recovery_undecided: v.optional(flag),
   mountpoint: v.nullable(text),
   work: about('While the pool is not mounted: the verb of the command that has it open, or null.', v.nullable(text)),
+  starting: about('It is present until the daemon has started all its services.', v.optional(flag)),
   disks: v.array(diskReportSchema),
   voters: v.array(voterReportSchema),
   /** The total space for user data, after redundancy. This and the used and free bytes are 0 while the pool is closed. */

@@ -169,7 +169,7 @@ three seconds to finish.`,
 /** Returns whether the daemon at this socket has finished starting. */
 async function serves(socket: string): Promise<boolean> {
   const status = await closing(await ControlClient.connect(socket), (client) => client?.request({ verb: 'status' }).catch(ignoreFailure));
-  if (status === undefined) return false;
+  if (status === undefined || status.starting === true) return false;
   const { front_end: frontEnd, mountpoint, work, s3, cluster } = status;
   const s3Starts = s3?.endpoint === null && s3.error === null;
   // The mount of a node is a process of its own, so the node reports no front end for it.
