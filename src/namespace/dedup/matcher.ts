@@ -55,7 +55,7 @@ export class Matcher {
   }
 
   /** Returns the proposed copies that are intact and have the same bytes, in order. */
-  async confirm({ blob, data }: Hashed, proposed: readonly Copy[]): Promise<Copy[]> {
+  async confirm({ blob, data, storageClass }: Hashed, proposed: readonly Copy[]): Promise<Copy[]> {
     const groups = new Map<BlobId, Copy[]>();
     for (const copy of proposed) if (groups.get(copy.blob)?.push(copy) === undefined) groups.set(copy.blob, [copy]);
     const confirmed: Copy[] = [];
@@ -63,8 +63,9 @@ export class Matcher {
       if (confirmed.length > 0) await this.run.pause();
       const same =
         original === blob ? copies.filter((copy) => hasSameBytes(copy, data, data)) : await this.originals.compare(original, copies, data);
-      if (same === undefined) await this.#passOver(original, copies);
-      else confirmed.push(...same);
+      if (same !== undefined) confirmed.push(...same);
+      // An original that was deleted in the meantime is no sign of damage.
+      else if ((await this.originals.judge(original, storageClass)) !== 'unfit') await this.#passOver(original, copies);
     }
     return inOrder(confirmed);
   }

@@ -13,7 +13,7 @@ import { blobKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/ta
 import { borrowersOf } from '../content/kept-blobs.js';
 import { bytesOfSpans, without } from '../content/saved-ranges.js';
 import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS, DEDUP_CACHE_MAX, DEDUP_SHARE_MIN } from '../limits.js';
-import { BlobUsers, blobUserOf, locationOf } from '../packing/blob-users.js';
+import { BlobUsers, blobUserOf, locationOf, type BlobUser } from '../packing/blob-users.js';
 import { BlobReader, type ReadBlob } from './blob-reader.js';
 import type { HashTable } from './hash-table.js';
 import { Matcher, unmatched, type Hashed } from './matcher.js';
@@ -46,21 +46,18 @@ export class Pass {
   async all(): Promise<void> {
     const { metadataStore } = this.parts;
     const { directory = ROOT_INO, below, pause } = this.run;
-    const first = await this.#plan();
-    if (first === undefined) return;
     if (directory !== ROOT_INO) await this.#scope.limitTo(directory, pause);
+    const first = await this.#plan(directory === ROOT_INO ? this.#allBlobs() : this.#blobsInScope());
+    if (first >= below) return;
     const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
     let batch = new BlobUsers(metadataStore);
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause }))
-      for (const user of rows.flatMap((row) => blobUserOf(metadataStore, row) ?? [])) {
+    for await (const users of this.#extents())
+      for (const user of users) {
         const { blob } = user.extent;
         if (!batch.has(blob)) {
-          if (blob < first || blob >= below || skipped.has(blob) || !(await this.#scope.includes(user.ino))) continue;
+          if (blob < first || skipped.has(blob) || !(await this.#scope.includes(user.ino))) continue;
           const location = await this.#due(blob);
-          const obstacle = location && (await this.#obstacleOf(location));
-          // A run over the whole pool has counted these while it planned.
-          if (location !== undefined && obstacle !== undefined && directory !== ROOT_INO) this.#leave(location, obstacle);
-          if (location === undefined || obstacle !== undefined) {
+          if (location === undefined || (await this.#obstacleOf(location)) !== undefined) {
             skipped.set(blob, true);
             continue;
           }
@@ -74,29 +71,48 @@ export class Pass {
     await this.#examineAll(batch);
   }
 
-  /** Reports the size of the blobs that are due, and returns the first one. */
-  async #plan(): Promise<BlobId | undefined> {
+  /** Yields pages of the extents whose blobs are older than the run. */
+  async *#extents(): AsyncGenerator<BlobUser[]> {
     const { metadataStore } = this.parts;
-    const { below, directory = ROOT_INO, pause, onPlanned } = this.run;
-    let first: BlobId | undefined;
-    let bytes = 0;
-    for await (const rows of pages(
-      metadataStore.index,
-      { ...tableRange(TABLES.blob, CHANGE_STEP_ROWS), end: blobKey(below) },
-      { yield: pause },
-    ))
+    const { below, pause } = this.run;
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause }))
+      yield rows.flatMap((row) => blobUserOf(metadataStore, row) ?? []).filter(({ extent }) => extent.blob < below);
+  }
+
+  async *#allBlobs(): AsyncGenerator<BlobId> {
+    const { metadataStore } = this.parts;
+    const range = { ...tableRange(TABLES.blob, CHANGE_STEP_ROWS), end: blobKey(this.run.below) };
+    for await (const rows of pages(metadataStore.index, range, { yield: this.run.pause }))
       for (const { key } of rows)
         try {
-          const location = await this.#due(parseBlobKey(key));
-          if (location === undefined) continue;
-          first ??= location.blob;
-          const obstacle = await this.#obstacleOf(location);
-          if (obstacle === undefined) bytes += contentBytesOf(location);
-          else if (directory === ROOT_INO) this.#leave(location, obstacle);
+          yield parseBlobKey(key);
         } catch (error) {
           metadataStore.skipDamaged('a blob', error);
         }
-    onPlanned(bytes);
+  }
+
+  /** A blob whose extents are far apart may be yielded again. */
+  async *#blobsInScope(): AsyncGenerator<BlobId> {
+    const seen = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
+    for await (const users of this.#extents())
+      for (const { ino, extent } of users) {
+        if (seen.has(extent.blob) || !(await this.#scope.includes(ino))) continue;
+        seen.set(extent.blob, true);
+        yield extent.blob;
+      }
+  }
+
+  /** Reports the size of the blobs that are due, and returns the lowest id among them. */
+  async #plan(blobs: AsyncIterable<BlobId>): Promise<BlobId> {
+    let [first, bytes] = [Infinity, 0];
+    for await (const blob of blobs) {
+      const location = await this.#due(blob);
+      if (location === undefined) continue;
+      const obstacle = await this.#obstacleOf(location);
+      if (obstacle === undefined) [first, bytes] = [Math.min(first, blob), bytes + contentBytesOf(location)];
+      else this.#leave(location, obstacle);
+    }
+    this.run.onPlanned(bytes);
     return first;
   }
 

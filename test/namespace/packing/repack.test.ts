@@ -56,7 +56,7 @@ t.test('the space of deleted neighbours comes back', async (test) => {
   test.equal(pool.storage.usedBytes, live);
 });
 
-t.test('packs with enough in them, and those shared with files far away, are left alone', async (test) => {
+t.test('packs with enough in them are left alone', async (test) => {
   const pool = await openPool(test);
   const kept = await filled(pool, 200, (file) => file % 3 !== 0);
   await collect(pool);
