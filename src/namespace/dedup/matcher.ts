@@ -79,11 +79,11 @@ export class Matcher {
 
 /** Returns what remains of the parts of chunks in a blob without some of its ranges. */
 export function unmatched(chunks: readonly ChunkPart[], duplicates: readonly Copy[]): ChunkPart[] {
-  return without(
-    chunks.map((chunk) => ({ ...storedSpan(chunk), chunk })),
-    duplicates,
-  ).map(({ start, end, chunk }) => {
-    const shift = chunk.start - chunk.blobOffset;
-    return { ...chunk, start: start + shift, end: end + shift, blobOffset: start };
+  return chunks.flatMap((chunk) => {
+    const found = copiesIn(duplicates, storedSpan(chunk), chunk.start);
+    // Most chunks are matched entirely or not at all.
+    if (found.length === 0) return chunk;
+    if (bytesOfSpans(found) === chunk.end - chunk.start) return [];
+    return without([chunk], found).map((part) => ({ ...part, blobOffset: chunk.blobOffset + part.start - chunk.start }));
   });
 }

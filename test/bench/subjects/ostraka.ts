@@ -26,7 +26,8 @@ export interface OstrakaOptions {
   /** The pool has SNAPSHOTS snapshots, and takes a new one before each group of steps, or before each step. */
   readonly snapshots?: 'group' | 'step';
   readonly encrypted?: boolean;
-  readonly compressed?: boolean;
+  /** Such as `dedup=on`. */
+  readonly setting?: string;
 }
 
 const SNAPSHOTS = 100;
@@ -41,7 +42,7 @@ export class Ostraka extends MountedSubject {
   readonly #disks: LoopDisks;
   readonly #snapshots: OstrakaOptions['snapshots'];
   readonly #encrypted: boolean;
-  readonly #compressed: boolean;
+  readonly #setting: string | undefined;
   /** The snapshots that were taken during the current group. */
   readonly #recent: string[] = [];
 
@@ -51,13 +52,13 @@ export class Ostraka extends MountedSubject {
     this.#degraded = options.degraded === true;
     this.#snapshots = options.snapshots;
     this.#encrypted = options.encrypted === true;
-    this.#compressed = options.compressed === true;
+    this.#setting = options.setting;
     this.#main = options.checkout === undefined ? mainProgram : join(options.checkout, 'dist/src/cli/main.js');
     const where = site.folders ? 'six folders of one disk' : 'six ext4 disks';
     this.about = `Ostraka 4+2 on ${where}${this.#degraded ? ', two of them missing' : ''}${options.checkout === undefined ? '' : ` (${options.checkout})`}`;
     if (this.#snapshots !== undefined) this.about += `, with ${SNAPSHOTS} snapshots and a new one before each ${this.#snapshots}`;
     if (this.#encrypted) this.about += ', encrypted';
-    if (this.#compressed) this.about += ', with compression=zstd';
+    if (this.#setting !== undefined) this.about += `, with ${this.#setting}`;
     this.#disks = new LoopDisks(site);
   }
 
@@ -86,7 +87,7 @@ export class Ostraka extends MountedSubject {
     if (this.#encrypted) await writeFile(keyFile, randomBytes(32), { mode: 0o600 });
     const encryption = this.#encrypted ? ['--encrypt', '--key-file', keyFile, '--remember-key-file'] : [];
     await this.#ostraka('init', 'bench', ...encryption, ...this.#disks.folders.flatMap((disk) => ['--disk', disk]));
-    if (this.#compressed) await this.#ostraka('settings', 'bench', 'compression=zstd');
+    if (this.#setting !== undefined) await this.#ostraka('settings', 'bench', this.#setting);
     if (this.#degraded) await this.#removeTwo();
     await this.mountPool();
     if (this.#snapshots === undefined) return;
