@@ -117,12 +117,14 @@ export interface LayoutRow {
   readonly layout: Layout;
   /** The counter of inode numbers when the partition last gained keys. A snapshot with a lower id lacks those. */
   readonly arrivedAt: number;
+  /** The epoch of the index's last recovery when the row was written, or 0. */
+  readonly recovery: number;
 }
 
 export const layoutKey = (directory: number): Buffer => keyOf(TABLES.layout).number(directory).end();
 
-export function encodeLayoutRow({ partition, arrivedAt, layout }: LayoutRow): Buffer {
-  return writer.reset().u8(VERSION).varint(partition).varint(arrivedAt).text(JSON.stringify(layout)).copy();
+export function encodeLayoutRow({ partition, arrivedAt, layout, recovery }: LayoutRow): Buffer {
+  return writer.reset().u8(VERSION).varint(partition).varint(arrivedAt).text(JSON.stringify(layout)).varint(recovery).copy();
 }
 
 /** @throws DecodeError */
@@ -134,7 +136,13 @@ export function decodeLayoutRow({ key, value }: Row): LayoutRow {
       v.safeParse(v.pipe(v.string(), v.parseJson(), layoutSchema), reader.text()),
     ];
     if (!parsed.success) throw new DecodeError('the layout row is not valid');
-    return { directory: parseNumberKey(key), partition, arrivedAt, layout: parsed.output };
+    return {
+      directory: parseNumberKey(key),
+      partition,
+      arrivedAt,
+      layout: parsed.output,
+      recovery: reader.remaining > 0 ? reader.varint() : 0,
+    };
   });
 }
 

@@ -1,13 +1,13 @@
 /** Creates, updates and removes this partition's copy of a split bucket, and stores its layout. */
 import { isDeepStrictEqual } from 'node:util';
-import { gapsOf, intersection, overlaps, rangesOf, wholeLayout, type Layout } from '../../base/data/bucket-layout.js';
+import { gapsOf, intersection, overlaps, rangesOf, type Layout } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeLayoutRow, encodeBucket, encodeLayoutRow, layoutKey, movedLinkRange } from '../../index/schema/bucket-rows.js';
 import { changedInode, ROOT_INO } from '../../index/schema/inode-row.js';
-import { isUndecided } from '../../index/schema/pool-rows.js';
+import { restoredEpoch } from '../../index/schema/pool-rows.js';
 import { ACCESS_SETTINGS, aclIdOf } from '../api/access-settings.js';
 import type { Bucket } from '../api/object-store.js';
 import { REPLICATION_SETTING, rulesOf } from '../api/outbox.js';
@@ -22,6 +22,7 @@ import { classNamed, moveStep, type RangeParts } from './parts.js';
 import type { SharedBucket } from './records.js';
 import { limitsOf } from './span-reader.js';
 import { removeEntry } from './span-removal.js';
+import { SpanRows } from './span-rows.js';
 
 export class BucketCopies {
   /** @param partition the number of this partition */
@@ -96,7 +97,8 @@ export class BucketCopies {
       await this.#checkRoom(change, bucket.name);
       const made = await makeDirectory(change, { parent: ROOT_INO, name: bucket.name }, { uid: 0, gid: 0 }, now);
       change.putInode(changedInode(made, { mode: made.mode & ~0o077 }));
-      change.put(layoutKey(made.ino), encodeLayoutRow({ directory: made.ino, partition, layout, arrivedAt: made.ino }));
+      const recovery = await restoredEpoch(change);
+      change.put(layoutKey(made.ino), encodeLayoutRow({ directory: made.ino, partition, layout, arrivedAt: made.ino, recovery }));
       change.onCommit(() => metadataStore.splitBuckets.setLayout(made.ino, layout, partition));
       return objects.buckets.putIn(change, { ...bucket, directory: made.ino });
     });
@@ -134,19 +136,18 @@ export class BucketCopies {
 
   /**
    * An index that has gone back can have keys that the layout gives to another partition. That one may have gone back too, so a snapshot
-   * keeps them before a move deletes them here (I14).
+   * keeps them before a move deletes them here (I14). The first layout that is saved after a recovery precedes every step of a move, so
+   * the keys that it excludes were not sent by this index.
    */
-  async #keepUnsentKeys(name: string): Promise<void> {
+  async #keepUnsentKeys(name: string, recovery: number): Promise<void> {
     const [{ objects, metadataStore, snapshots }, { partition }] = [this.parts, this];
     const directory = objects.buckets.get(name)?.directory ?? 0;
     const [layout, key] = [metadataStore.splitBuckets.layoutOf(directory), layoutKey(directory)];
     const value = await metadataStore.index.get(key);
-    const old = value === undefined ? wholeLayout(name, partition) : decodeLayoutRow({ key, value }).layout;
-    if (layout === undefined || layout.generation <= old.generation || objects.buckets.get(name) === undefined) return;
-    if (!gapsOf(layout, partition).some((gap) => rangesOf(old, partition).some((range) => overlaps(gap, range)))) return;
-    const isSameMove = old.move !== undefined && isDeepStrictEqual({ ...old.move, files: 0 }, { ...layout.move, files: 0 });
-    if (isSameMove && !(await isUndecided(metadataStore.index))) return;
-    const snapshot = `moved-keys-${directory}-${old.generation}`;
+    if (layout === undefined || (value !== undefined && decodeLayoutRow({ key, value }).recovery === recovery)) return;
+    const firsts = await Promise.all(gapsOf(layout, partition).map((gap) => new SpanRows(this.parts, directory, gap).files().next()));
+    if (firsts.every(({ done }) => done === true)) return;
+    const snapshot = `moved-keys-${directory}-${recovery}`;
     if (snapshots.get(snapshot) !== undefined) return;
     await snapshots.create(snapshot, false, 'index', true).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'EEXIST')) throw thrown;
@@ -158,7 +159,8 @@ export class BucketCopies {
   async saveLayout(name: string): Promise<void> {
     const [{ objects, metadataStore }, { partition }] = [this.parts, this];
     if (!metadataStore.features.has('bucket-ranges')) await objects.changes.first('bucket-ranges', async () => undefined);
-    await this.#keepUnsentKeys(name);
+    const recovery = await restoredEpoch(metadataStore.index);
+    await this.#keepUnsentKeys(name, recovery);
     await objects.changes.commit(async (change) => {
       const bucket = objects.buckets.get(name);
       const layout = bucket && metadataStore.splitBuckets.layoutOf(bucket.directory);
@@ -166,12 +168,12 @@ export class BucketCopies {
       const key = layoutKey(bucket.directory);
       const value = await change.get(key);
       const old = value && decodeLayoutRow({ key, value });
-      if (old?.layout.generation === layout.generation) return;
+      if (old?.layout.generation === layout.generation && old.recovery === recovery) return;
       const [gained] = gapsOf(old?.layout ?? layout, partition).flatMap((gap) =>
         rangesOf(layout, partition).flatMap((range) => (overlaps(gap, range) ? intersection(gap, range) : [])),
       );
       const arrivedAt = gained === undefined ? (old?.arrivedAt ?? 0) : change.counters.nextIno;
-      change.put(key, encodeLayoutRow({ directory: bucket.directory, partition, layout, arrivedAt }));
+      change.put(key, encodeLayoutRow({ directory: bucket.directory, partition, layout, arrivedAt, recovery }));
       change.onCommit(() => void metadataStore.splitBuckets.arrivals.set(bucket.directory, arrivedAt));
       // Only the queues of the other partition have named the pending versions of these keys.
       if (gained !== undefined) this.#scan(change, bucket, gained.start);

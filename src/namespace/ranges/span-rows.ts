@@ -1,13 +1,15 @@
 /** Finds the rows of a bucket in a span of keys. An entry that is no key, such as a symbolic link, has the place that its path would have. */
-import { KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
+import { holds, KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
 import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../base/limits.js';
 import type { Range, Row } from '../../index/api/index-store.js';
 import { keyOf } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
+import type { InodeRow } from '../../index/schema/inode-row.js';
 import { decodeUpload, type UploadRow } from '../../index/schema/object-rows.js';
 import { parseReplicationKey } from '../../index/schema/outbox-rows.js';
 import { TABLES } from '../../index/schema/tables.js';
 import { decodeVersion, type VersionRow } from '../../index/schema/version-rows.js';
+import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { MIDDLE_SAMPLES, MOVE_UPLOAD_WEIGHT, MOVE_WEIGHT_BYTES } from '../limits.js';
 import { KeyWalker, type WalkedKey } from '../objects/key-walker.js';
@@ -41,6 +43,17 @@ export class SpanRows {
 
   versions(): AsyncIterable<VersionRow> {
     return this.#table(TABLES.version, decodeVersion);
+  }
+
+  /** Yields the inodes of all versions. It leaves out the directories that only lead to keys. */
+  async *files(): AsyncGenerator<InodeRow, void, undefined> {
+    for await (const { key, row } of this.entries())
+      if (!isDirectory(row.mode) || (holds(this.span, key) && (row.etag !== '' || row.size === 0))) yield row;
+    for await (const { row } of this.escaped()) yield row;
+    for await (const { ino } of this.versions()) {
+      const row = await this.parts.metadataStore.inode(ino);
+      if (row !== undefined) yield row;
+    }
   }
 
   uploads(): AsyncIterable<UploadRow> {

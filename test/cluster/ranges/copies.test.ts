@@ -3,6 +3,8 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KEYS_END, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
 import { BucketMap } from '../../../src/cluster/partitions/bucket-map.js';
+import { discardUnknown, finishRestore } from '../../../src/durability/recover/restore.js';
+import { BucketCopies } from '../../../src/namespace/ranges/bucket-copies.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { openPool, pattern, ROOT, writeFile } from '../../namespace/fixture.js';
 import { assertSameTree, describeTree, outgoing, receiveStream, streamOf } from '../../namespace/replicas/support.js';
@@ -68,4 +70,37 @@ void t.test('a snapshot keeps the keys of an index from before a split (I14)', {
   await snapshots.delete('both');
   t.same(await rig.checked(), [1, 0, 0]);
   t.match(snapshots.all(), [{ name: /^moved-keys-/ }]);
+});
+
+for (const exported of ['before a step', 'the middle of a step'])
+  void t.test(`a snapshot keeps the keys of an accepted index from ${exported} of the running move (I14)`, { skip }, async (t) => {
+    const rig = await open(t, { partitions: 2 });
+    await rig.at(0).put('z', pattern(300_000, 1));
+    const [map, whole, { index, namespace }] = [new BucketMap({ kv: rig.cluster.kv }), wholeLayout(Bucket, 0, 1), rig.pool(0)];
+    const move = { start: 'm', end: KEYS_END, to: 1, from: [0], files: 0 };
+    const later = { ...whole, generation: 2, move, ranges: reassigned(whole, move, 1) };
+    // The index has this layout, and partition 1 has gone back to before it got the key.
+    namespace.metadataStore.splitBuckets.setLayout(
+      rig.at(0).bucket.directory,
+      exported === 'before a step' ? { ...whole, move } : later,
+      0,
+    );
+    await new BucketCopies(namespace.rangeParts, 0, () => undefined).saveLayout(Bucket);
+    for (const { name } of namespace.snapshots.all()) await namespace.snapshots.delete(name);
+    await finishRestore(index, 1);
+    await discardUnknown(index);
+    await rig.cluster.kv.transact([], [{ put: must(map.keyOf(Bucket), 'a valid name'), value: map.encode(later) }]);
+    await rig.ranges(1).status(Bucket);
+    await rig.moved();
+    t.same(await rig.checked(), [1, 0]);
+    t.match(namespace.snapshots.all(), [{ name: /^moved-keys-/ }]);
+  });
+
+void t.test('a move after a recovery takes no snapshot of the keys that it sends', { skip }, async (t) => {
+  const rig = await open(t, { partitions: 2 });
+  for (const key of ['d/a', 'd/z']) await rig.at(0).put(key, pattern(50, 1));
+  await rig.split('d/m', 1);
+  for (const { index } of [rig.pool(0), rig.pool(1)]) await finishRestore(index, 1).then(() => discardUnknown(index));
+  await rig.move(1);
+  for (const partition of [0, 1]) t.same(rig.pool(partition).namespace.snapshots.all(), []);
 });
