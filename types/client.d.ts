@@ -3952,6 +3952,8 @@ export interface Operations {
       to: number;
       /** Moves only the range that holds this key. */
       at?: string;
+      /** Moves the keys even if that leaves them without a backup, or stops one. The default is false. */
+      force?: boolean;
     };
     answer: {
       bucket: string;
@@ -3986,6 +3988,8 @@ export interface Operations {
       to?: number;
       /** The first key to move. The default halves the largest range. */
       at?: string;
+      /** Moves the keys even if that leaves them without a backup, or stops one. The default is false. */
+      force?: boolean;
     };
     answer: {
       bucket: string;

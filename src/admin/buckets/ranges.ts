@@ -1,7 +1,7 @@
 /** The operations that move and split the buckets of a cluster. A move continues in the background. */
 import * as v from 'valibot';
 import { KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
-import { about, count, integer, text, type Infer } from '../../base/data/schemas.js';
+import { about, count, flag, integer, text, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { toText } from '../../namespace/objects/keys.js';
 import type { Host, RestOfCluster } from '../api/host.js';
@@ -46,6 +46,7 @@ export async function rangesReport(host: Host, name: string): Promise<RangesRepo
   };
 }
 
+const forceSchema = about('Moves the keys even if that leaves them without a backup, or stops one.', v.optional(flag, false));
 const common = { access: 'console', answer: rangesReportSchema, route: { bucket: nameOf } } as const;
 
 export const rangeOperations = [
@@ -62,11 +63,11 @@ export const rangeOperations = [
     name: 'bucket-move',
     summary: 'Start to move a bucket to another partition',
     changes: true,
-    request: { name: text, to: integer(0), at: about('Moves only the range that holds this key.', v.optional(text)) },
-    audit: { fields: ['name', 'to', 'at'] },
-    async run(host, { name, to, at }) {
+    request: { name: text, to: integer(0), at: about('Moves only the range that holds this key.', v.optional(text)), force: forceSchema },
+    audit: { fields: ['name', 'to', 'at', 'force'] },
+    async run(host, { name, to, at, force }) {
       host.migrations.checkIdle(name);
-      await clusterOf(host).ranges.move(name, clusterOf(host).existing(to), at);
+      await clusterOf(host).ranges.move(name, clusterOf(host).existing(to), at, force);
       return rangesReport(host, name);
     },
   }),
@@ -79,12 +80,13 @@ export const rangeOperations = [
       name: text,
       to: v.optional(integer(0)),
       at: about('The first key to move. The default halves the largest range.', v.optional(text)),
+      force: forceSchema,
     },
-    audit: { fields: ['name', 'to', 'at'] },
-    async run(host, { name, to, at }) {
+    audit: { fields: ['name', 'to', 'at', 'force'] },
+    async run(host, { name, to, at, force }) {
       host.migrations.checkIdle(name);
       const cluster = clusterOf(host);
-      await cluster.ranges.split(name, at, to === undefined ? await cluster.byLoad() : [cluster.existing(to)]);
+      await cluster.ranges.split(name, at, to === undefined ? await cluster.byLoad() : [cluster.existing(to)], force);
       return rangesReport(host, name);
     },
   }),

@@ -28,6 +28,7 @@ export interface BucketRangesOptions {
   readonly ask: (partition: number, question: Question) => Promise<Answer>;
   /** Resolves once a checkpoint has all that is committed. */
   readonly checkpoint: () => Promise<void>;
+  readonly backups: RangeContext['backups'];
   readonly clock: Clock;
   readonly log: Log;
   readonly stepFiles?: number | undefined;
@@ -46,7 +47,7 @@ export class BucketRanges {
   #isStopping = false;
 
   constructor(private readonly options: BucketRangesOptions) {
-    const { parts, leadership, ask, clock, log, stepFiles = STEP_FILES } = options;
+    const { parts, leadership, ask, backups, clock, log, stepFiles = STEP_FILES } = options;
     const { partition } = leadership;
     const checkRunning = (): void =>
       this.#isStopping ? refuse('ECONNRESET', `the leader of partition ${partition} is stopping`) : undefined;
@@ -56,7 +57,7 @@ export class BucketRanges {
         : resultOf(await ask(to, { name, argument }), parts.metadataStore.classes)) as RangeCall;
     const copies = new BucketCopies(parts, partition, log);
     const layouts = new Layouts({ ...options, copies, checkRunning });
-    this.#context = { partition, parts, copies, layouts, call, clock, log, stepFiles, checkRunning };
+    this.#context = { partition, parts, copies, layouts, call, backups, clock, log, stepFiles, checkRunning };
     this.#member = new Member(this.#context, options.checkpoint);
     this.#primary = new Primary(this.#context);
     this.#calls = { ...this.#member.calls(), ...keyCalls(this.#context) };
@@ -140,14 +141,14 @@ export class BucketRanges {
   }
 
   /** See `Primary.move`. The move continues in the background. */
-  async move(name: string, to: number, key?: string): Promise<void> {
-    await this.#primary.move(name, to, key === undefined ? undefined : keyBytes(key));
+  async move(name: string, to: number, key?: string, force = false): Promise<void> {
+    await this.#primary.move(name, to, key === undefined ? undefined : keyBytes(key), force);
     this.#attend(name);
   }
 
   /** See `Primary.split`. */
-  async split(name: string, key: string | undefined, candidates: readonly number[]): Promise<void> {
-    await this.#primary.split(name, key === undefined ? undefined : keyBytes(key), candidates);
+  async split(name: string, key: string | undefined, candidates: readonly number[], force = false): Promise<void> {
+    await this.#primary.split(name, key === undefined ? undefined : keyBytes(key), candidates, force);
     this.#attend(name);
   }
 }

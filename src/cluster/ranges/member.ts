@@ -3,6 +3,7 @@ import { gapsOf, isSplit, membersOf, wholeLayout } from '../../base/data/bucket-
 import { refuse } from '../../base/errors.js';
 import { undecidedEpoch } from '../../durability/space/older-index.js';
 import { toMs } from '../../namespace/api/locks.js';
+import { backupsOf, mayBeRetained } from '../../namespace/ranges/bucket-backups.js';
 import { removeSpan } from '../../namespace/ranges/span-removal.js';
 import { SpanRows } from '../../namespace/ranges/span-rows.js';
 import { SpanWriter } from '../../namespace/ranges/span-writer.js';
@@ -41,6 +42,8 @@ export class Member {
     const { parts, copies, layouts, clock } = context;
     return {
       admit: ({ name, classes, isNew }) => checkDecided(context).then(() => copies.admit(name, classes, isNew)),
+      backups: async (name) => backupsOf(parts, name, await context.backups()),
+      mayBeRetained: async ({ name, span }) => mayBeRetained(parts, localBucket(context, name), span),
       describe: (caller) => this.#describe(caller),
       follow: (name) => layouts.read(name).then(() => this.follow(name, true)),
       checkVersioning: async (name) => {

@@ -9,6 +9,7 @@ import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
 import type { BucketSharing } from '../../namespace/objects/bucket-store.js';
 import { toText } from '../../namespace/objects/keys.js';
+import { checkBackups } from './backup-check.js';
 import { BucketLocks } from './bucket-locks.js';
 import { nextToMove } from './handover.js';
 import type { Entry } from './layouts.js';
@@ -59,26 +60,26 @@ export class Primary implements BucketSharing {
       const { versions } = await call(span.partition, 'listVersions', { bucket, span, prefix: '', delimiter: '', after: '', limit: 1 });
       if (versions.length > 0) throw new ObjectError('BucketNotEmpty', `the bucket "${name}" is split, and not empty`);
     }
-    await this.move(name, partition, undefined);
+    await this.move(name, partition, undefined, true);
     await this.run(name);
   }
 
   /** Starts the move of all keys, or of the range that holds one. It replaces an unfinished move. */
-  move(name: string, to: number, key: string | undefined): Promise<Layout> {
-    return this.#start(name, (layout) => ({ ...(key === undefined ? ALL_KEYS : rangeOf(layout, key)), to }));
+  move(name: string, to: number, key: string | undefined, force: boolean): Promise<Layout> {
+    return this.#start(name, force, (layout) => ({ ...(key === undefined ? ALL_KEYS : rangeOf(layout, key)), to }));
   }
 
   /**
    * Starts the move of the keys from `given` to the end of its range. By default it halves the range with the most versions.
    * @param candidates the possible targets, the best first; one that has no range of the bucket is preferred
    */
-  async split(name: string, given: string | undefined, candidates: readonly number[]): Promise<Layout> {
+  async split(name: string, given: string | undefined, candidates: readonly number[], force: boolean): Promise<Layout> {
     const check = ({ move }: Layout): unknown =>
       move && refuse('EBUSY', `the bucket "${name}" is moving`, 'Wait until "ostraka bucket show" reports no move.');
     const before = (await this.#entry(name)).layout;
     check(before);
     const start = given ?? (await this.#middle(before));
-    return this.#start(name, (layout) => {
+    return this.#start(name, force, (layout) => {
       check(layout);
       const range = rangeOf(layout, start);
       if (range.start === start) refuse('EEXIST', `a range begins at ${JSON.stringify(toText(start))} already`);
@@ -95,7 +96,8 @@ export class Primary implements BucketSharing {
     return largest?.key ?? refuse('EINVAL', `no range of the bucket "${name}" has two keys`, 'Name the first key to move with --at.');
   }
 
-  #start(name: string, plan: (layout: Layout) => KeySpan & { readonly to: number }): Promise<Layout> {
+  /** @param force skips `checkBackups` */
+  #start(name: string, force: boolean, plan: (layout: Layout) => KeySpan & { readonly to: number }): Promise<Layout> {
     const { layouts, copies, parts, call } = this.context;
     return this.#locks.run(name, async () => {
       const { layout } = await this.#entry(name);
@@ -106,6 +108,7 @@ export class Primary implements BucketSharing {
         return layout;
       if (reassigned(layout, move, to).length > RANGES_MAX) refuse('E2BIG', `a bucket has at most ${RANGES_MAX} ranges`);
       await checkDecided(this.context);
+      if (!force) await checkBackups(this.context, layout, move);
       await call(to, 'admit', { name, classes: parts.objects.classes.names(), isNew: !holdersOf(layout).includes(to) });
       return copies.release(localBucket(this.context, name), layout, async () => layouts.change(await this.#entry(name), { move }));
     });

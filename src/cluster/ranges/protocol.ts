@@ -7,6 +7,7 @@ import type { Terms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
 import type { EventRow } from '../../namespace/api/outbox.js';
+import type { BackupScope, BucketBackup } from '../../namespace/ranges/bucket-backups.js';
 import type { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
 import type { MovedDraft } from '../../namespace/ranges/moved-drafts.js';
 import type { RangeParts } from '../../namespace/ranges/parts.js';
@@ -24,6 +25,8 @@ export interface Transfer {
 
 export interface MoveCalls {
   admit(wanted: { readonly name: string; readonly classes: readonly string[]; readonly isNew: boolean }): Promise<void>;
+  backups(name: string): Promise<BucketBackup[]>;
+  mayBeRetained(range: { readonly name: string; readonly span: KeySpan }): Promise<boolean>;
   /** The caller reports the usage of its copy's quota, and learns that of all others. */
   describe(caller: {
     readonly name: string;
@@ -98,6 +101,8 @@ export interface RangeContext {
   readonly copies: BucketCopies;
   readonly layouts: Layouts;
   readonly call: RangeCall;
+  /** Returns all backups of this partition. */
+  readonly backups: () => Promise<BackupScope[]>;
   readonly clock: Clock;
   readonly log: Log;
   readonly stepFiles: number;

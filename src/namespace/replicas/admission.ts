@@ -25,7 +25,7 @@ export interface Admission {
 const describe = ({ name, createdSeconds }: TreeState): string => `"${name}" of ${isoTime(createdSeconds)}`;
 
 /** Returns a directory and those above it. */
-async function ancestry(metadataStore: MetadataStore, ino: Ino): Promise<Ino[]> {
+export async function ancestry(metadataStore: MetadataStore, ino: Ino): Promise<Ino[]> {
   const found = [ino];
   for (let at = ino; at !== ROOT_INO && found.length < DIRECTORY_DEPTH_MAX; found.push(at))
     at = (await metadataStore.inode(at))?.parent ?? ROOT_INO;

@@ -13,14 +13,15 @@ export type KeptLocks = 'all' | 'compliance' | 'none';
 /** Such a retention lets the mount change a current file, and a receiver then replaces the inode. */
 const isSoft = ({ flags }: InodeRow): boolean => (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
 
+export const isRetained = (file: InodeRow, now: Time): boolean => (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > toMs(now);
+
 /** @param next the changed row, or undefined if the inode is destroyed @throws LockError */
 export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | undefined, now: Time): void {
   if (kept === 'none') return;
-  const isRetained = (file: InodeRow): boolean => (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > toMs(now);
   if (
-    isRetained(row) &&
+    isRetained(row, now) &&
     !isSoft(row) &&
-    (next === undefined || !isRetained(next) || next.lockedUntilMs < row.lockedUntilMs || isSoft(next))
+    (next === undefined || !isRetained(next, now) || next.lockedUntilMs < row.lockedUntilMs || isSoft(next))
   )
     throw new LockError(
       `the transfer would remove or unlock a file that is retained in compliance mode until ${new Date(row.lockedUntilMs).toISOString()}`,

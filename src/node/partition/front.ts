@@ -45,6 +45,7 @@ import type { SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../cluster/loans/loan-service.js';
 import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/range-service.js';
+import { backupScopes } from '../../pool/backups/definitions.js';
 import { LenderStores } from './lender-stores.js';
 
 export interface PartitionFrontOptions {
@@ -139,7 +140,8 @@ export class PartitionFront implements RestOfCluster {
 
   /** Returns the store that requests must use, which has all keys of split buckets. It precedes `attach`. */
   wholeStore(options: Pick<RangeServiceOptions, 'parts' | 'checkpoint' | 'stepFiles'>): ObjectStore {
-    this.#ranges = new RangeService({ ...this.#options, ...options, map: this.#map, clock: systemClock });
+    const backups: RangeServiceOptions['backups'] = () => backupScopes(options.parts.metadataStore.index);
+    this.#ranges = new RangeService({ ...this.#options, ...options, backups, map: this.#map, clock: systemClock });
     return this.ranges.store;
   }
 

@@ -6,6 +6,8 @@ import { count, flag, type Infer, integer, text, texts } from '../../base/data/s
 import { isErrno, refuse } from '../../base/errors.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { BACKUP_PREFIX, backupKey, backupRange, decodeSetting, encodeSetting, parseSettingKey } from '../../index/schema/pool-rows.js';
+import type { BackupScope } from '../../namespace/ranges/bucket-backups.js';
+import { isSshAddress } from '../../replication/ssh/address.js';
 import { storeKeySchema } from '../../replication/store/api.js';
 import { PERIODS } from '../jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../limits.js';
@@ -76,6 +78,14 @@ export function checkBackupName(name: string): void {
 
 export function noSuchBackup(name: string): never {
   refuse('ENOENT', `there is no backup "${name}"`, '"ostraka backup list POOL" shows the backups.');
+}
+
+/** Returns what the move of a bucket must know of each backup. @throws DecodeError */
+export async function backupScopes(index: Pick<IndexStore, 'scan'>): Promise<BackupScope[]> {
+  return (await index.scan(backupRange(BACKUPS_MAX))).map(({ key, value }) => {
+    const { name, path, everySeconds, target } = parse(parseSettingKey(key).slice(BACKUP_PREFIX.length), value);
+    return { name, path, isScheduled: everySeconds !== undefined, hasReplica: isSshAddress(target.address) };
+  });
 }
 
 export class Definitions {

@@ -4,7 +4,9 @@ import { must } from '../../../src/base/assert.js';
 import { KEYS_END, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
 import { BucketMap } from '../../../src/cluster/partitions/bucket-map.js';
 import { discardUnknown, finishRestore } from '../../../src/durability/recover/restore.js';
+import { backupKey, encodeSetting } from '../../../src/index/schema/pool-rows.js';
 import { BucketCopies } from '../../../src/namespace/ranges/bucket-copies.js';
+import type { Backup } from '../../../src/pool/backups/definitions.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { openPool, pattern, ROOT, writeFile } from '../../namespace/fixture.js';
 import { assertSameTree, describeTree, outgoing, receiveStream, streamOf } from '../../namespace/replicas/support.js';
@@ -103,4 +105,67 @@ void t.test('a move after a recovery takes no snapshot of the keys that it sends
   for (const { index } of [rig.pool(0), rig.pool(1)]) await finishRestore(index, 1).then(() => discardUnknown(index));
   await rig.move(1);
   for (const partition of [0, 1]) t.same(rig.pool(partition).namespace.snapshots.all(), []);
+});
+
+async function defineBackup(rig: RangeRig, partition: number, fields: Partial<Backup> = {}): Promise<void> {
+  const usual = { name: 'far', target: { address: 's3://far' }, path: [], accounts: false, expiresOthers: false };
+  const value = encodeSetting(JSON.stringify({ ...usual, createdSeconds: 0, snapshots: [], ...fields }));
+  await rig.pool(partition).index.transact((tx) => tx.put(backupKey('far'), value));
+}
+const OVER_SSH = { target: { address: 'ssh://localhost/tank/copy' } };
+
+void t.test('keys leave their backup only by force', { skip }, async (t) => {
+  const rig = await open(t);
+  await rig.at(0).put('z/1', pattern(50, 1));
+  for (const path of [[], [Bucket, 'z'], [Bucket]]) {
+    await defineBackup(rig, 0, { path, everySeconds: 60 });
+    await t.rejects(rig.split('m', 1), /leave the backup "far" of partition 0, and no scheduled backup of partition 1/);
+  }
+  for (const fields of [{}, { path: ['other'], everySeconds: 60 }]) {
+    await defineBackup(rig, 1, fields);
+    await t.rejects(rig.split('m', 1), /no scheduled backup/);
+  }
+  await defineBackup(rig, 1, { everySeconds: 60 });
+  await t.rejects(rig.move(1), /may lose its directory/);
+  t.same(await rig.split('m', 1), [':0', 'm:1']);
+  await t.rejects(rig.move(2, 'z'), /leave the backup "far" of partition 1/);
+  await defineBackup(rig, 0, { path: ['other'] });
+  t.same(await rig.split('c', 2), [':0', 'c:2', 'm:1'], 'these keys had no backup');
+  await rig.s3.deleteObject({ Bucket, Key: 'z/1' });
+  await t.resolves(rig.s3.deleteBucket({ Bucket }), 'a deletion gathers the ranges all the same');
+});
+
+void t.test('retained versions leave a replica only by force, and it keeps them', { skip }, async (t) => {
+  const [rig, copy] = [await open(t, { partitions: 2, versioning: { state: 'enabled', objectLock: true } }), await openPool(t)];
+  const send = async (snapshot: string, into: string, since?: string): Promise<unknown> => {
+    await rig.pool(0).namespace.snapshots.create(snapshot);
+    return receiveStream(copy, await streamOf(await outgoing(rig.pool(0), snapshot, since)), [into]);
+  };
+  await rig.s3.putObject({
+    Bucket,
+    Key: 'z',
+    Body: 'x',
+    ObjectLockMode: 'COMPLIANCE',
+    ObjectLockRetainUntilDate: new Date(Date.now() + 1e8),
+  });
+  await send('1', 'old');
+  for (const partition of [0, 1]) await defineBackup(rig, partition, OVER_SSH);
+  await t.rejects(rig.split('m', 1), /partition 0 may stop.*compliance.*partition 1 may stop/);
+  await rig.ranges(0).split(Bucket, 'm', [1], true);
+  await rig.moved();
+  await t.rejects(send('2', 'old', '1'), /compliance/);
+  await send('3', 'new');
+  await send('4', 'new', '3');
+  for (const partition of [0, 1]) await defineBackup(rig, partition);
+  t.same(await rig.move(1), [':1'], 'a store has no such limit');
+});
+
+void t.test('without Object Lock, only a retained file among the keys holds them back', { skip }, async (t) => {
+  const rig = await open(t, { partitions: 2 });
+  const { namespace } = rig.pool(0);
+  const file = await writeFile(namespace, rig.at(0).bucket.directory, 'k', Buffer.from('kept'));
+  await namespace.locker.set(file, undefined, { retention: { mode: 'compliance', untilMs: Date.now() + 1e8 } });
+  for (const partition of [0, 1]) await defineBackup(rig, partition, OVER_SSH);
+  t.same(await rig.split('m', 1), [':0', 'm:1']);
+  await t.rejects(rig.move(1), /compliance/);
 });

@@ -134,7 +134,7 @@ export class World {
     const [leadership, pool] = [fencedLeadership({ kv, partition: number, revision, clock }), await this.#open(partition, clock)];
     const { namespace, index, storage } = pool;
     const ranges = new BucketRanges({
-      ...{ parts: namespace.rangeParts, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3 },
+      ...{ parts: namespace.rangeParts, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3, backups: async () => [] },
       ask: (to, question) => this.#send(clock, async () => this.#leader(to).ranges.answer(copyOf(question))),
       checkpoint: () => index.durable().then(() => void (this.keepsCheckpoints && (partition.checkpointed = partition.entries.length))),
     });

@@ -33,7 +33,7 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
   const redirected = ({ folder }: { folder: string }, way: '<' | '>', ...words: string[]) =>
     run('sh', ['-c', `"$@" ${way} "$0"`, stream, process.execPath, mainProgram, ...words], { env: environmentIn(folder) });
   await node.leads(1);
-  const { client } = await Writer.create(t, node, BUCKETS);
+  const { client } = await Writer.create(t, node, [...BUCKETS, 'forced']);
   const fill = async (round: number): Promise<void> => {
     const keys = ['a-large', 'z-large', ...Array.from({ length: 40 }, (_, each) => `many/${each}`)];
     for (const Bucket of BUCKETS) {
@@ -43,7 +43,7 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
       await client.send(new s3.DeleteObjectCommand({ Bucket, Key: `many/3${round}` }));
     }
   };
-  for (const bucket of BUCKETS) {
+  for (const bucket of [...BUCKETS, 'forced']) {
     await at(node, 'bucket', 'move', CLUSTER, bucket, '--to', '0');
     await at(node, 'bucket', 'set', CLUSTER, bucket, '--versioning');
   }
@@ -53,6 +53,11 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
     await at(node, 'index', 'export', pool, join(root, pool));
     await at(node, 'backup', 'add', pool, 'far', '--to', store.address(pool), ...backupKey);
     await at(node, 'backup', 'run', pool, 'far');
+    if (pool !== CLUSTER) continue;
+    await t.rejects(at(node, 'bucket', 'move', CLUSTER, 'moved', '--to', '1'), /no backup of partition 1/);
+    await t.rejects(at(node, 'bucket', 'split', CLUSTER, 'split'), /no backup of partition 1/);
+    await at(node, 'bucket', 'split', CLUSTER, 'forced', '--at', 'm', '--force');
+    await at(node, 'bucket', 'move', CLUSTER, 'forced', '--to', '1', '--force');
   }
   await at(node, 'snapshot', 'create', CLUSTER, 'before', '--all');
   await at(node, 'bucket', 'move', CLUSTER, 'moved', '--to', '1');

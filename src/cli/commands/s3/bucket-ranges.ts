@@ -11,7 +11,12 @@ const POLL_MS = 250;
 const PASSING: ReadonlySet<string> = new Set<ErrnoName>(['EAGAIN', 'ECONNRESET', 'ENOTCONN', 'ESTALE', 'EPIPE', 'EROFS']);
 const PATIENCE_MS = 120_000;
 
-const TAKES = { ...POOL, '<BUCKET>': 'the name of the bucket', '--no-wait': 'return once the move has started' } as const;
+const TAKES = {
+  ...POOL,
+  '<BUCKET>': 'the name of the bucket',
+  '--no-wait': 'return once the move has started',
+  '--force': 'move the keys even if that leaves them without a backup, or stops one',
+} as const;
 
 /** Accepts 2, and the name of that partition's pool, such as big.2. */
 function parsePartition(text: string, option: string): number {
@@ -67,8 +72,8 @@ Only rows of the index move, and no data. S3 keeps working meanwhile, but mounts
 cannot change the bucket. The move continues if this command ends, and replaces
 an unfinished one. Moving a split bucket joins its ranges.`,
     examples: ['big backups --to 2', 'big logs --at 2026/ --to 0'],
-  }).action(async (session, { bucket: name, to, at, wait }) =>
-    finish(session, await session.send({ verb: 'bucket-move', name, to, at }), wait !== false),
+  }).action(async (session, { bucket: name, to, at, wait, force = false }) =>
+    finish(session, await session.send({ verb: 'bucket-move', name, to, at, force }), wait !== false),
   ),
   remoteCommand('split', "give some of a bucket's keys to another partition of a cluster", {
     takes: {
@@ -80,7 +85,7 @@ an unfinished one. Moving a split bucket joins its ranges.`,
 S3 clients still see one bucket. The mount and the snapshots of a partition show
 only its own keys, and no mount can change them.`,
     examples: ['big logs', 'big logs --at 2026/ --to 2'],
-  }).action(async (session, { bucket: name, to, at, wait }) =>
-    finish(session, await session.send({ verb: 'bucket-split', name, to, at }), wait !== false),
+  }).action(async (session, { bucket: name, to, at, wait, force = false }) =>
+    finish(session, await session.send({ verb: 'bucket-split', name, to, at, force }), wait !== false),
   ),
 ];
