@@ -27,7 +27,7 @@ export async function checkDecided({ parts, partition }: RangeContext): Promise<
 export class Member {
   readonly #receiving = new BucketLocks();
   readonly #sending = new BucketLocks();
-  readonly #transfers = new Map<string, { readonly revision: number; readonly writer: SpanWriter }>();
+  readonly #transfers = new Map<string, { readonly revision: number; readonly generation: number; readonly writer: SpanWriter }>();
   /** For the buckets whose primary this is, what the other partitions have reported. */
   readonly #usages = new Map<string, Map<number, Usage>>();
 
@@ -142,12 +142,15 @@ export class Member {
 
   async #begin({ name, from, generation, features }: Argument<'begin'>): Promise<Transfer> {
     const { parts } = this.context;
+    const failed = this.#transfers.get(name);
+    // Only a checkpoint trims a log, so attempts that keep failing at theirs would fill it, and the partition would refuse all changes.
+    if (failed?.generation === generation) await this.#checkpointAll(failed.writer);
     for (const feature of features)
       if (!parts.metadataStore.features.has(feature)) await parts.objects.changes.first(feature, async () => undefined);
     const { layout, revision } = await this.#clear(name);
     if (layout.generation !== generation) refuse('EAGAIN', `the move of "${name}" has changed`);
     await parts.writeBack.room();
-    this.#transfers.set(name, { revision, writer: new SpanWriter(parts, localBucket(this.context, name), from) });
+    this.#transfers.set(name, { revision, generation, writer: new SpanWriter(parts, localBucket(this.context, name), from) });
     return { name, revision };
   }
 
@@ -157,8 +160,11 @@ export class Member {
   }
 
   async #finish(transfer: Transfer): Promise<void> {
-    const { lenders } = this.#writerOf(transfer);
+    await this.#checkpointAll(this.#writerOf(transfer));
     this.#transfers.delete(transfer.name);
+  }
+
+  async #checkpointAll({ lenders }: SpanWriter): Promise<void> {
     await Promise.all([this.checkpoint(), ...[...lenders].map((lender) => this.context.call(lender, 'checkpoint', undefined))]);
   }
 

@@ -1,6 +1,7 @@
 /** Tests that a move keeps all that S3 and the mount show, and that a split bucket behaves as one. */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { OperatingError } from '../../../src/base/errors.js';
 import { prefixEnd } from '../../../src/cluster/api/key-value.js';
 import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
 import { finishRestore } from '../../../src/durability/recover/restore.js';
@@ -322,3 +323,23 @@ test('the settings of a primary that has gone back do not spread (I14)', async (
   await objects.buckets.configure(old, 'tags', 'chosen');
   t.same([rig.at(1).bucket.settings.get('tags'), rig.at(1).bucket.versioning], ['chosen', 'enabled']);
 });
+
+for (const full of [0, 1])
+  void t.test(`a move does not fill the logs while partition ${full} cannot write a checkpoint`, { skip }, async (t) => {
+    const rig = await RangeRig.open(t, etcd as TestEtcd, { partitions: 2 });
+    await rig.at(0).put('z', pattern(300_000, 1));
+    const [partition, counters] = [rig.cluster.partition(full), [] as number[]];
+    partition.checkpoint = async () => {
+      counters.push(rig.pool(1).namespace.metadataStore.counters.nextIno);
+      throw new OperatingError('ENOSPC', 'the store is full');
+    };
+    await t.rejects(rig.move(1), { code: 'ENOSPC' });
+    await until(() => counters.length > 1);
+    t.equal(counters[1], counters[0], 'the rows were not written again');
+    await rig.s3.putObject({ Bucket, Key: 'y', Body: 'meanwhile' });
+    partition.checkpoint = undefined;
+    await until(() => rig.ranges(0).failure === undefined);
+    await rig.moved();
+    t.same(await rig.at(1).list(), ['y', 'z']);
+    await rig.checked();
+  });

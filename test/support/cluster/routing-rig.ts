@@ -90,6 +90,8 @@ export interface RigPartition {
   server?: S3Server;
   /** The partition's commits are not durable until this resolves. */
   durable: Promise<void>;
+  /** Replaces the checkpoints that a move asks for. */
+  checkpoint?: (() => Promise<void>) | undefined;
 }
 
 export interface RoutingRigOptions {
@@ -210,7 +212,11 @@ export class RoutingRig {
       log,
     });
     this.#closing.push(() => front.drain().finally(() => leadership.close()));
-    const store = front.wholeStore({ parts: pool.namespace.rangeParts, checkpoint: () => pool.index.durable(), stepFiles: 4 });
+    const store = front.wholeStore({
+      parts: pool.namespace.rangeParts,
+      checkpoint: () => partition.checkpoint?.() ?? pool.index.durable(),
+      stepFiles: 4,
+    });
     await front.attach({ store: partition.store, durable: () => partition.durable, control: () => Promise.resolve(null) });
     const settings = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };
     partition.server = await front.startS3(settings, (cluster) =>
