@@ -147,6 +147,15 @@ export interface Operations {
         stored_bytes: number | null;
         ratio: number | null;
       } | null;
+      /** Null while the pool is closed. */
+      dedup?: {
+        /** The setting `dedup`. */
+        enabled: boolean;
+        /** What all shared data saves, without parity. It is null until a run has finished. */
+        saved_bytes: number | null;
+        /** Seconds since 1970. */
+        counted_at: number | null;
+      } | null;
       endangered_blobs: number;
       /** Null before the first count, and while the pool is closed. */
       last_count: {
@@ -997,6 +1006,8 @@ export interface Operations {
           message: string;
         }>;
         used_bytes: number | null;
+        /** It is also null if the partition was never deduplicated. */
+        dedup_saved_bytes: number | null;
         objects: number | null;
         snapshots: number | null;
       }>;
@@ -1357,10 +1368,10 @@ export interface Operations {
   /** Control or report a long job. */
   'job': {
     request: {
-      /** One of scrub, heal, drain, rebalance, convert, check, snapshot (an index backup) and export. */
+      /** One of scrub, heal, drain, rebalance, convert, dedup, check, snapshot (an index backup) and export. */
       kind: string;
       action: "start" | "pause" | "resume" | "cancel" | "status";
-      /** `rate` in bytes per second; for a check `depth` and `repair`; for an export `path`. */
+      /** `rate` in bytes per second; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`. */
       options?: {
         [name: string]: unknown;
       };
@@ -1393,6 +1404,13 @@ export interface Operations {
         result: unknown;
       }>;
     };
+  };
+  /** Turn the setting `dedup` on or off. */
+  'dedup-set': {
+    request: {
+      enabled: boolean;
+    };
+    answer: Record<string, never>;
   };
   /** List the findings of the last check, from the position `from`. */
   'findings': {

@@ -1,9 +1,14 @@
 /** The operations on long jobs such as scrub, heal and check. */
 import * as v from 'valibot';
-import { count, decimal, text, about, texts, integer } from '../../base/data/schemas.js';
+import { count, decimal, flag, text, about, texts, integer } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import type { JobOptions } from '../../durability/jobs/job.js';
 import { jobReportSchema } from '../../monitoring/api/status-report.js';
+import { CONTROL_NAME } from '../../namespace/api/namespace.js';
+import type { Pool } from '../../pool/pool.js';
 import { probeDisksNow } from '../api/members.js';
-import { operation } from '../api/operation.js';
+import { nothing, operation } from '../api/operation.js';
+import { lookUp } from '../api/paths.js';
 
 const { kind, state, message, result } = jobReportSchema.entries;
 const amounts = { doneBytes: count, doneItems: count, message, result };
@@ -23,6 +28,19 @@ const findingSchema = v.object({
   name: v.optional(text),
 });
 
+/** Replaces the path by its inode, so that a run follows a directory that is renamed. @throws OperatingError EINVAL, ENOENT, ENOTDIR */
+async function dedupOptions(pool: Pool, { path, ...options }: JobOptions = {}): Promise<JobOptions> {
+  const unknown = Object.keys(options).find((name) => name !== 'rate' && name !== 'dryRun');
+  if (unknown !== undefined) refuse('EINVAL', `dedup has no option "${unknown}"`, 'Its options are path, dryRun and rate.');
+  if (path === undefined) return options;
+  if (typeof path !== 'string') refuse('EINVAL', 'the option "path" of dedup must be a text');
+  if (path.split('/').find((name) => name !== '' && name !== '.') === CONTROL_NAME)
+    refuse('EINVAL', `${path} is not part of the present files`, 'Give a present directory. The run includes its snapshots.');
+  const { ino, isDirectory, name } = await lookUp(pool, path, 'directory');
+  if (!isDirectory) refuse('ENOTDIR', `${path} is not a directory`);
+  return name === undefined ? options : { ...options, directory: ino };
+}
+
 export const jobOperations = [
   operation({
     name: 'job',
@@ -31,18 +49,34 @@ export const jobOperations = [
     extraScope: { name: 'index-export', when: (request) => request.kind === 'export' && request.action !== 'status' },
     changes: ({ action }) => action !== 'status',
     request: {
-      kind: about('One of scrub, heal, drain, rebalance, convert, check, snapshot (an index backup) and export.', text),
+      kind: about('One of scrub, heal, drain, rebalance, convert, dedup, check, snapshot (an index backup) and export.', text),
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
       options: about(
-        '`rate` in bytes per second; for a check `depth` and `repair`; for an export `path`.',
+        '`rate` in bytes per second; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',
         v.optional(v.record(text, v.unknown())),
       ),
     },
     answer: v.object({ job: jobSchema, history: about('The finished runs, newest first.', v.array(runSchema)) }),
     audit: { fields: ['kind', 'action', 'options'], as: ({ action }) => `job-${action}` },
     async run(host, request) {
-      if (request.action === 'start') await probeDisksNow(host);
-      return host.pool.jobs.request(request.kind, request.action, request.options);
+      const starts = request.action === 'start';
+      if (starts) await probeDisksNow(host);
+      const options = starts && request.kind === 'dedup' ? await dedupOptions(host.pool, request.options) : request.options;
+      return host.pool.jobs.request(request.kind, request.action, options);
+    },
+  }),
+  // The console may not call `settings`, with which a stolen session could turn the audit log off.
+  operation({
+    name: 'dedup-set',
+    summary: 'Turn the setting `dedup` on or off',
+    access: 'console',
+    changes: true,
+    request: { enabled: flag },
+    answer: nothing,
+    audit: { fields: ['enabled'] },
+    async run({ pool }, { enabled }) {
+      await pool.changeSettings({ dedup: enabled });
+      return {};
     },
   }),
   operation({

@@ -13,6 +13,7 @@ import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import type { ConvertResult } from '../../durability/repair/convert.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
+import type { DedupResult } from '../../durability/space/dedup.js';
 import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { type JobReport, jobReport } from '../../monitoring/api/status-report.js';
 import type { BackupResult, ExportResult } from '../../pool/jobs/backup-job.js';
@@ -34,6 +35,7 @@ interface Results {
   drain: unknown;
   rebalance: RebalanceResult;
   convert: ConvertResult;
+  dedup: DedupResult;
   check: CheckResult;
   snapshot: BackupResult;
   export: ExportResult;
@@ -100,6 +102,14 @@ export function waitsFor(given: Controls, { unmounted }: OpenedPool): boolean {
   return ['start', 'resume'].includes(actionOf(given)) && (given.watch === true || unmounted);
 }
 
+interface Controlling extends Controls {
+  readonly waits: boolean;
+  readonly follows?: boolean;
+  /** The options of a start, besides the rate. */
+  readonly options?: JobOptions;
+  readonly onAccepted?: () => unknown;
+}
+
 /**
  * Does to a job what the options ask for, and reports it. If it `waits`, the command fails when the job does.
  * @param print prints the text, and may return more fields for the JSON document
@@ -108,11 +118,12 @@ export async function controlJob<K extends Kind>(
   output: Output,
   client: Client,
   kind: K,
-  given: Controls & { readonly waits: boolean; readonly follows?: boolean; readonly onAccepted?: () => unknown },
+  given: Controlling,
   print: (answer: JobOf<K>) => void | Promise<HealthSummary>,
 ): Promise<void> {
   const [action, { rate, waits, follows }] = [actionOf(given), given];
-  let answer = await requestJob(client, kind, action, action === 'start' && rate !== undefined ? { rate: rate || null } : undefined);
+  const options = rate === undefined ? given.options : { ...given.options, rate: rate || null };
+  let answer = await requestJob(client, kind, action, action === 'start' ? options : undefined);
   given.onAccepted?.();
   if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);
   if (isActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);

@@ -209,6 +209,12 @@ export const snapshotsStatusSchema = v.object({
 });
 export type SnapshotsStatus = Infer<typeof snapshotsStatusSchema>;
 
+const dedupReportSchema = v.object({
+  enabled: about('The setting `dedup`.', flag),
+  saved_bytes: about('What all shared data saves, without parity. It is null until a run has finished.', v.nullable(count)),
+  counted_at: about('Seconds since 1970.', v.nullable(count)),
+});
+
 export const statusReportSchema = v.object({
   classes: about(
     'STANDARD comes first. This field and the next two are null while the pool is closed.',
@@ -239,6 +245,7 @@ export const statusReportSchema = v.object({
   used_bytes: count,
   free_bytes: count,
   compression: about('Null while the pool is closed.', v.nullish(compressionReportSchema)),
+  dedup: about('Null while the pool is closed.', v.nullish(dedupReportSchema)),
   endangered_blobs: count,
   last_count: about('Null before the first count, and while the pool is closed.', v.nullable(countReportSchema)),
   /** The background tasks that failed on their last run and will be retried. They stop on any error rather than risk deleting data. */

@@ -29,6 +29,7 @@ export const clusterStatusSchema = v.object({
       error: about('Why the partition gave no answer. Its health is then `unknown`, and its figures are null.', v.nullable(text)),
       problems: about('The worst few. The status of the partition has all.', v.array(healthProblemSchema)),
       used_bytes: v.nullable(count),
+      dedup_saved_bytes: about('It is also null if the partition was never deduplicated.', v.nullable(count)),
       objects: v.nullable(count),
       snapshots: v.nullable(count),
     }),

@@ -16,9 +16,9 @@ const TITLES: Readonly<Record<string, string>> = { snapshot: 'index backup', exp
 
 const titleOf = ({ kind }: JobReport): string => `The ${TITLES[kind] ?? kind}`;
 
-/** Index backups and heal's counts run all the time, and would crowd out the other events. */
+/** Index backups, dedup and heal's counts run all the time, and would crowd out the other events. */
 function isRoutine(job: JobReport, status: StatusReport): boolean {
-  if (job.kind !== 'heal') return job.kind === 'snapshot';
+  if (job.kind !== 'heal') return job.kind === 'snapshot' || job.kind === 'dedup';
   return isActive(job) ? status.endangered_blobs === 0 : !(job.result as HealResult | null)?.healedBlobs;
 }
 
@@ -31,6 +31,8 @@ function summaryOf({ kind, result, done_bytes: bytes }: JobReport): string {
 }
 
 function recordEnd(state: EventState, now: number, status: StatusReport, job: JobReport): void {
+  // A dedup that was cancelled or has left data unshared endangers nothing, and what held it up has its own alert.
+  if (job.kind === 'dedup' && (job.state === 'cancelled' || (job.state === 'failed' && job.result !== null))) return;
   const key = JOB_TROUBLE + job.kind;
   const repaired = job.kind === 'scrub' ? ((job.result as FullScrubResult | null)?.metadata?.repaired ?? 0) : 0;
   if (repaired > 0) {

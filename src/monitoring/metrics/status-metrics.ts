@@ -57,6 +57,7 @@ function addSpace(scrape: Scrape, status: StatusReport): void {
   scrape.gauge('inodes', 'The number of files, directories and other inodes.', status.objects);
   scrape.gauge('snapshots', 'The number of snapshots.', status.snapshots?.count);
   scrape.gauge('snapshot_bytes', 'The data that only snapshots hold.', status.snapshots?.bytes);
+  scrape.gauge('dedup_saved_bytes', 'The space that shared data saves, before redundancy.', status.dedup?.saved_bytes ?? 0);
   const perClass = (field: 'stored_bytes' | 'free_bytes' | 'survives_now'): Series[] =>
     (status.classes ?? []).map((each) => [{ class: each.name }, each[field]]);
   scrape.gauge('class_stored_bytes', 'The size of the blobs of a storage class, before redundancy.', perClass('stored_bytes'));

@@ -63,6 +63,7 @@ function statsText(report: StatusReport): string {
     ['disk_errors', disks.reduce((sum, { errors }) => sum + errors, 0)],
   ];
   counters.push(['snapshots', report.snapshots?.count ?? 0], ['snapshot_bytes', report.snapshots?.bytes ?? 0]);
+  counters.push(['dedup_saved_bytes', report.dedup?.saved_bytes ?? 0]);
   if (log !== null) counters.push(['log_epoch', log.epoch], ['log_position', log.position], ['log_durable_position', log.durable_position]);
   if (frontEnd !== null) {
     counters.push(['requests', frontEnd.requests], ['requests_under_way', frontEnd.under_way], ['requests_failed', frontEnd.failures]);

@@ -142,6 +142,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     used_bytes: status.usedBytes,
     free_bytes: capacity.usableFreeBytes,
     compression: compressionReport(pool.settings.compressionLevel, counted?.totals),
+    dedup: await reportDedup(pool),
     endangered_blobs: endangered,
     last_count: lastCount(pool),
     troubles,
@@ -160,6 +161,11 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     recovery_undecided: pool.undecided,
     audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
+}
+
+async function reportDedup({ namespace, settings }: Pool): Promise<StatusReport['dedup']> {
+  const saving = await namespace.dedup.saving().catch(ignoreFailure);
+  return { enabled: settings.dedup, saved_bytes: saving?.savedBytes ?? null, counted_at: saving?.countedAt ?? null };
 }
 
 function serviceFacts({ pool, targets, audit, s3 }: ReportOptions): Partial<OpenPoolFacts> {

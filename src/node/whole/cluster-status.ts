@@ -39,13 +39,14 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
     const lagging = holderReports(registry, partition).flatMap(({ node, state }) => (state === 'behind' && node !== leader ? node : []));
     const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
-      const { health, problems, used_bytes, objects, snapshots } = await askLeader(peers, partition);
+      const { health, problems, used_bytes, dedup, objects, snapshots } = await askLeader(peers, partition);
       return {
         ...place,
         health,
         error: null,
         problems: problems.slice(0, PROBLEMS_MAX),
         used_bytes,
+        dedup_saved_bytes: dedup?.saved_bytes ?? null,
         objects,
         snapshots: snapshots?.count ?? null,
       };
@@ -56,6 +57,7 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
         error: asOperatingError(thrown).message,
         problems: [],
         used_bytes: null,
+        dedup_saved_bytes: null,
         objects: null,
         snapshots: null,
       };

@@ -3,11 +3,14 @@ import { useState } from 'preact/hooks';
 import type { JobReport } from '../../monitoring/api/status-report.js';
 import type { JobAction } from '../../pool/jobs/jobs.js';
 import type { ScrubResult } from '../../durability/scrub/scrub.js';
+import type { DedupResult } from '../../durability/space/dedup.js';
+import { dedupSentences } from '../../monitoring/api/dedup-text.js';
 import { control } from '../api/client.js';
 import { isActive, jobName, JobProgress } from '../overview/job-progress.js';
 import { Message } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
+import { Checkbox } from '../ui/field.js';
 import { formatAgo, formatBytes, formatDuration, plural, sentence } from '../ui/format.js';
 import { Badge, type Tone } from '../ui/indicators.js';
 import { usePoolStatus } from '../ui/pool-status.js';
@@ -36,6 +39,11 @@ const KINDS: Readonly<Record<string, Kind>> = {
     afterCancel: 'Data that was moved stays where it is.',
     pauses: true,
   },
+  dedup: {
+    purpose: 'Makes equal data share one copy, and frees the space of the others.',
+    afterCancel: 'Data that is shared stays so.',
+    pauses: true,
+  },
   drain: { purpose: 'Moves all data off the disks that are draining.' },
 };
 
@@ -59,6 +67,7 @@ function scrubFindings({ bytes, badRecords, missingRecords, repairedRecords }: S
 function lastRun({ kind, state, started_at: startedAt, finished_at: finishedAt, message, result }: JobReport): string | undefined {
   if (startedAt === null || finishedAt === null) return undefined;
   const findings = kind === 'scrub' && state === 'done' && result !== null ? [scrubFindings(result as ScrubResult)] : [];
+  if (kind === 'dedup' && result !== null) findings.push(...dedupSentences(result as DedupResult));
   const ended = `The last run ended ${formatAgo(finishedAt)} and took ${formatDuration(Math.max(1, finishedAt - startedAt))}.`;
   return [ended, ...findings, ...(message === null ? [] : [sentence(message)])].join(' ');
 }
@@ -93,13 +102,29 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
   );
 }
 
+function DedupSetting({ readOnly }: { readonly readOnly: boolean }) {
+  const { data, reload } = usePoolStatus();
+  const set = async (enabled: boolean) => {
+    await attempt(() => control({ verb: 'dedup-set', enabled }), `Automatic dedup is ${enabled ? 'on' : 'off'}.`);
+    reload();
+  };
+  return (
+    <Checkbox
+      label="Deduplicate new data when the pool is idle"
+      value={data?.dedup?.enabled ?? false}
+      disabled={readOnly}
+      onChange={(enabled) => void set(enabled)}
+    />
+  );
+}
+
 function neverRun(kind: string): JobReport {
   const counts = { done_bytes: 0, total_bytes: 0, done_items: 0, total_items: 0, rate_per_second: 0 };
   return { kind, state: 'idle', ...counts, seconds_left: null, started_at: null, finished_at: null, message: null, result: null };
 }
 
 export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; readonly readOnly: boolean }) {
-  const always = ['scrub', 'heal', 'rebalance'];
+  const always = ['scrub', 'heal', 'rebalance', 'dedup'];
   const shown = [
     ...always.map((kind) => jobs.find((job) => job.kind === kind) ?? neverRun(kind)),
     ...jobs.filter(
@@ -125,6 +150,7 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
                   <Message text={last} />
                 </p>
               )}
+              {job.kind === 'dedup' && <DedupSetting readOnly={readOnly} />}
             </div>
             {kind?.afterCancel !== undefined && !readOnly && <Controls job={job} {...kind} />}
             {isActive(job) && <JobProgress job={job} />}

@@ -38,12 +38,14 @@ function Tolerance({ status }: Props) {
 
 function Space({ status }: Props) {
   const share = status.usable_bytes === 0 ? 0 : 1 - status.free_bytes / status.usable_bytes;
+  const saved = status.dedup?.saved_bytes ?? 0;
   return (
     <Figure name="Free space" value={formatBytes(status.free_bytes)}>
       <Progress label="Used space" value={share} tone={spaceTone(share)} />
       <p class="muted small">
         {formatBytes(status.used_bytes)} stored, {formatBytes(status.usable_bytes)} in all
       </p>
+      {saved > 0 && <p class="muted small">Shared data saves {formatBytes(saved)}</p>}
     </Figure>
   );
 }

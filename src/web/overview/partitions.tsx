@@ -24,6 +24,7 @@ const COLUMNS: readonly Column<PartitionStatus>[] = [
   { header: 'Health', cell: Health },
   { header: 'Leader', cell: ({ leader }) => leader },
   { header: 'Used', cell: ({ used_bytes: used }) => used !== null && formatBytes(used) },
+  { header: 'Saved by dedup', wideOnly: true, cell: ({ dedup_saved_bytes: saved }) => saved !== null && formatBytes(saved) },
   { header: 'Snapshots', wideOnly: true, cell: ({ snapshots }) => snapshots },
 ];
 

@@ -31,6 +31,11 @@ t.test('the answers are as the table declares them', async (t) => {
   await tour(checking(t));
 });
 
+t.test('dedup refuses invalid and internal options', async (t) => {
+  for (const options of [{ directory: 99_999 }, { automatic: true }, { path: 5 }, { path: '/.ostraka' }, { dryRun: 'yes' }, { rate: -1 }])
+    await t.rejects(rig.client(token).call('job', { kind: 'dedup', action: 'start', options }), { code: 'EINVAL' });
+});
+
 t.test('GET status answers what status --json prints', async (t) => {
   const MOVING = /^(\w+_bytes|free_inodes|counted_at|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
   const steady = (status: unknown): unknown =>

@@ -198,6 +198,8 @@ async function backups(call: Call): Promise<void> {
 async function service(call: Call): Promise<void> {
   await call('settings', { settings: { snapshotKeep: 3 } });
   await runJob(call, 'scrub', { rate: 1e9 });
+  await call('dedup-set', { enabled: false });
+  await runJob(call, 'dedup', { path: '/', dryRun: true });
   await runJob(call, 'check', { depth: 'none' });
   await call('findings', { list: 'found', from: 0 });
   await call('events', { after: 0, limit: 10 });

@@ -57,6 +57,14 @@ t.test('ordinary commands work on every node', async (t) => {
   t.match(await one.ostraka(['serve', CLUSTER], true), { code: 4 });
 });
 
+t.test('one node deduplicates both partitions', async (t) => {
+  for (const Bucket of BUCKETS) await clientOf(two).send(new PutObjectCommand({ Bucket, Key: 'again', Body: BODY }));
+  for (const pool of POOLS)
+    t.match(await one.json('dedup', pool, '--path', '/', '--watch'), { job: { result: { freed_bytes: BODY.length } } });
+  t.match(await two.json('status', CLUSTER, '--all'), { partitions: POOLS.map(() => ({ dedup_saved_bytes: BODY.length })) });
+  t.match((await two.ostraka(['status', CLUSTER, '--all'])).stdout, 'Shared data saves 586 KiB');
+});
+
 t.test('a change of the stores reaches every partition', async (t) => {
   const paths = async (pool: string) =>
     (await one.json<StatusReport>('status', pool)).disks.flatMap(({ role, path }) => (role === 'data' ? path : []));

@@ -1,6 +1,6 @@
 /** Uses every action of the console's page of disks and jobs on a real pool, and the parts of the shell that need waiting. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, rename, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import t, { type Test } from 'tap';
@@ -45,6 +45,23 @@ async function controlsScrub(t: Test, pool: TestPool, page: Page): Promise<void>
   await click(page, 'Start scrub');
   await page.getByText('found no damaged record').waitFor();
   t.equal(await state(), 'done');
+}
+
+async function deduplicates(t: Test, pool: TestPool, page: Page): Promise<void> {
+  await writeFile(pool.at('copy'), await readFile(pool.at('file0')));
+  await click(page, 'Start dedup');
+  await job(page, 'Dedup').getByText('freed 4.0 MiB').waitFor();
+  for (const setting of ['on', 'off']) {
+    await page.getByLabel('Deduplicate new data').click();
+    await page.getByText(`Automatic dedup is ${setting}.`).waitFor();
+    t.equal((await statusOf(pool)).dedup?.enabled, setting === 'on');
+    await page.getByRole('checkbox', { checked: setting === 'on' }).waitFor();
+  }
+  await review(t, page, 'disks-deduplicated');
+  await visit(page, '#/overview');
+  await page.getByText('Shared data saves 4.0 MiB').waitFor();
+  await review(t, page, 'overview-deduplicated');
+  await visit(page, '#/disks');
 }
 
 async function addsAndRemoves(t: Test, pool: TestPool, page: Page): Promise<void> {
@@ -124,6 +141,7 @@ t.test('disks and jobs in the console', needsChromium, async (t) => {
   await visit(page, '#/disks');
 
   await t.test('a scrub shows its time left, and can be paused, resumed and cancelled', (t) => controlsScrub(t, pool, page));
+  await t.test('dedup is started and switched on, and the overview shows the saving', (t) => deduplicates(t, pool, page));
   await t.test('a disk is added, and another is drained and removed', (t) => addsAndRemoves(t, pool, page));
   await t.test('a disk is taken offline with the keyboard, and brought back', (t) => takesOffline(t, pool, page));
   await t.test('a hidden tab sends no requests', (t) => pausesWhenHidden(t, rig));

@@ -99,7 +99,7 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
   await first.json('snapshot', 'schedule', CLUSTER, '--all', '--yearly', '1');
   t.match(await first.json('status', CLUSTER, '--all'), { partitions: [{ snapshots: 1 }, { snapshots: 1 }] });
   // The old release must lead and start with settings that it does not know.
-  await first.ostraka(['settings', CLUSTER, 'upload-expiry=3d', 'store-timeout=30s']);
+  await first.ostraka(['settings', CLUSTER, 'upload-expiry=3d', 'store-timeout=30s', 'dedup=on']);
   await first.ostraka(['s3', 'enable', CLUSTER, '--listen', new URL(first.endpoint).host, '--workers', '1']);
   await second.ostraka(['restart', CLUSTER]);
   await Promise.all([second.lead(0), first.lead(1)]);

@@ -62,6 +62,18 @@ t.test('an outage gives two alerts, however much follows from it', async (t) => 
   t.same([pool.show(pulled), pool.show({ disks: [] })], [['disk-offline'], ['disk-removed']]);
 });
 
+t.test('dedup is silent unless it fails with an error', async (t) => {
+  const pool = new Watched();
+  const result = { leftBytes: 1 };
+  pool.show({ jobs: pool.job('dedup', 'running', { finished_at: null }) });
+  pool.show({ jobs: pool.job('dedup', 'done', { result }) });
+  pool.show({ jobs: pool.job('dedup', 'cancelled') });
+  pool.show({ jobs: pool.job('dedup', 'failed', { result }) });
+  t.strictSame(pool.state.events, []);
+  const alerts = (['failed', 'failed', 'done'] as const).map((state) => pool.show({ jobs: pool.job('dedup', state) }));
+  t.same(alerts, [['job-failed'], [], ['job-finished']]);
+});
+
 t.test('a disk that keeps coming and going falls silent, and is reported back once it stays', async (t) => {
   const pool = new Watched();
   const alerts = Array.from({ length: 50 }, () => [pool.show(pulled), pool.show({})]).flat(2);

@@ -84,6 +84,8 @@ function printCluster(output: Output, whole: ClusterStatus): void {
   });
   output.table(['PARTITION', 'LEADER', 'USED', 'OBJECTS', 'SNAPSHOTS', 'HEALTH'], rows, [2, 3, 4]);
   output.line();
+  const saved = whole.partitions.reduce((sum, each) => sum + (each.dedup_saved_bytes ?? 0), 0);
+  if (saved > 0) output.line(`Shared data saves ${formatBytes(saved)}.`);
   for (const problem of clusterProblems(whole)) output.paragraph(output.colours.yellow(problem));
   output.line(`Health of all partitions and nodes: ${healthWord(output, whole.health)}.`);
 }
@@ -131,6 +133,7 @@ function print(output: Output, report: StatusReport): void {
     output.fields({
       space: `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
       compression: compressionText(report),
+      dedup: dedupText(report),
       ...snapshotFields(report),
       quotas: quotasText(report),
       uploads: uploadsText(report.uploads),
@@ -203,6 +206,18 @@ function compressionText({ compression }: StatusReport): string | undefined {
   return content && stored ? `${setting}; ${formatCompressed(content, stored)}` : setting;
 }
 
+/** The job shares the line of the setting and the saving. A pool that has none of them has no such line. */
+function dedupText({ dedup, jobs }: StatusReport): string | undefined {
+  const { enabled = false, saved_bytes: saved = null, counted_at: countedAt = null } = dedup ?? {};
+  const job = jobs.find(({ kind }) => kind === 'dedup');
+  const parts = present(
+    saved !== null && countedAt !== null && `shared data saves ${formatBytes(saved)}, counted ${formatSince(countedAt)}`,
+    job !== undefined && isActive(job) && `current run: ${describeJob(jobOf(job))}`,
+    job?.state === 'failed' && `the last run failed: ${job.message ?? ''}`,
+  );
+  return enabled || parts.length > 0 ? [enabled ? 'on' : 'off', ...parts].join('; ') : undefined;
+}
+
 function quotasText({ quotas, pool }: StatusReport): string | undefined {
   if (quotas === undefined || quotas.nearly_full === 0) return undefined;
   return `${quotas.nearly_full} of ${quotas.count} full or nearly full; see "ostraka quota list ${pool}"`;
@@ -233,7 +248,7 @@ function lastCountText(report: StatusReport): string {
 
 /** Prints the active and failed jobs, and the outcome of the last scrub. */
 function printJobs(output: Output, jobs: readonly JobReport[]): void {
-  for (const job of jobs) {
+  for (const job of jobs.filter(({ kind }) => kind !== 'dedup')) {
     if (isActive(job)) output.field(job.kind, describeJob(jobOf(job)));
     else if (job.kind === 'scrub') output.field(job.kind, lastRunText(job));
     else if (job.state === 'failed') output.field(job.kind, output.colours.yellow(`failed: ${job.message ?? ''}`));
