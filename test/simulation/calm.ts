@@ -6,7 +6,8 @@
  * 2. Disks that do not return are replaced.
  * 3. After the restart and the scrub, everything must be intact, also on the media.
  * 4. Drained disks must be empty, and are removed.
- * 5. Heal counts the blobs, and check must find nothing.
+ * 5. Deduplication must succeed, in a history that has duplicates.
+ * 6. Heal counts the blobs, and check must find nothing.
  */
 import { must } from '../../src/base/assert.js';
 import type { CheckResult } from '../../src/pool/jobs/check-job.js';
@@ -15,6 +16,7 @@ import { nextVoterStep } from '../../src/pool/members/voter-placement.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
 import { unconvertedExtent } from './clients/class-requests.js';
+import { distinctBytes } from './dedup-requests.js';
 import type { Faults } from './world/faults.js';
 import type { Operator } from './operator.js';
 import { badShards, heldAtRest, leftSegments, recordsOn, strandedRecords } from './oracle.js';
@@ -63,6 +65,7 @@ export class Calm {
       await this.#world.within(must(this.#pool.services, 'it is writable').renewal.releaseNow(), CALM_MS, 'releasing kept blobs');
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#removeDrained();
+    if (this.#world.shape.duplicates === true) await this.#dedup();
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#job('heal', 0);
     const { result } = await this.#job('check', 0, { depth: 'frames' });
@@ -211,6 +214,17 @@ export class Calm {
     await this.#world.within(this.#pool.namespace.classes.search(), CALM_MS, 'starting a search');
     await this.#job('convert', TRIES_MAX);
     await this.#until('jobs', () => unconvertedExtent(this.#pool, rows(), true));
+  }
+
+  async #dedup(): Promise<void> {
+    const measure = (): number => distinctBytes(must(this.#world.process?.working, 'an open pool').rows());
+    // A run with a result has only left data for later. The operator may also remove a disk while a blob is written.
+    const failed = this.#pool.jobs.history('dedup').find(({ outcome, result }) => outcome === 'failed' && result === null);
+    const isExcused = this.#world.counts.faults > 0 || this.#world.tally.has('step: disks');
+    expect(failed === undefined || isExcused, 'jobs', () => `dedup has failed without a fault: ${failed?.message ?? ''}`);
+    const before = measure();
+    await this.#job('dedup', 0);
+    this.#world.count('dedup: bytes that extents came to share in calm periods', before - measure());
   }
 
   /** What was drained is empty, and may go. */

@@ -197,6 +197,10 @@ class Driver {
       case 'classes':
         this.#say(`${operator.askClasses(step.seed) ?? 'no class request'}, then ${step.afterMs} ms`);
         return world.time.pass(step.afterMs);
+      case 'dedup':
+        this.#say(describeStep(step));
+        operator.askDedup(step.request, step.seed);
+        return world.time.pass(step.afterMs);
       case 'repack':
         this.#say(describeStep(step));
         this.#repack();
@@ -253,6 +257,7 @@ class Driver {
     if (onceDurable === true && log !== undefined) await world.time.run(() => log.durablePosition >= log.head.position, PATIENCE_MS);
     world.checkReplicas();
     if (world.process?.pool?.jobs.isActive('convert') === true) world.count('crashes during a conversion');
+    if (world.process?.pool?.jobs.isActive('dedup') === true) world.count('dedup: crashes during a run');
     if (enclosure) this.faults.returnOld();
     world.crash(power, enclosure);
     for (const seed of losses) this.#say(this.faults.deal('leaves', seed) ?? 'no disk more may leave');
@@ -407,7 +412,7 @@ class Driver {
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of 'berpuzxABCEFGIJKLMNOPQRSTUVWXYZ234')
+    for (const table of 'berpuzxABCEFGIJKLMNOPQRSTUVWXYZ234#=')
       expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();

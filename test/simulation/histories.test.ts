@@ -3,7 +3,7 @@ import t from 'tap';
 import { byTier } from '../support/tier.js';
 import { run } from './driver.js';
 import { historyOf } from './history.js';
-import { killedWorkers } from './mutations/profiles.js';
+import { killedWorkers, profiles } from './mutations/profiles.js';
 import { testSeeds } from './seeds.js';
 
 // test/long/simulation has further seeds.
@@ -29,8 +29,15 @@ await t.test('and some in which workers are killed while they have drafts and re
   test.equal((await run(killedWorkers(1))).digest, digest, 'the kills depend only on the seed');
 });
 
+await t.test('deduplication shares data, whether the operator or the setting starts it', async (test) => {
+  const { error, tally } = await run(profiles.duplicates(1));
+  test.equal(error?.message, undefined);
+  for (const what of ['found by dry runs', 'freed by the setting', 'freed by the operator', 'that extents came to share in calm periods'])
+    test.ok(tally.has(`dedup: bytes ${what}`), what);
+});
+
 await t.test('the same seed does the same, whatever ran before it', async (test) => {
-  // Seed 7 has an encrypted pool with classes, snapshots and versions.
+  // Seed 7 has an encrypted pool with classes, snapshots, versions and deduplication.
   for (const seed of byTier([7], [2, 7, 11])) {
     const first = await run(historyOf(seed));
     await run(historyOf(seed + 100));

@@ -5,13 +5,15 @@
 import { must } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { operationWeights, type Operation } from './clients/client.js';
+import { dedupWeights, type DedupRequest } from './dedup-requests.js';
 import { faultWeights, type Fault } from './world/faults.js';
 import type { DiskChangeName, JobName } from './operator.js';
 import type { JobAction } from '../../src/pool/jobs/jobs.js';
+import { DEDUP_IDLE_MS, DEDUP_PAUSE_MS } from '../../src/pool/limits.js';
 import type { SnapshotOperation } from './clients/snapshot-client.js';
 import { HOUR_MS } from './clients/target-client.js';
 import { versionWeights, type BucketKind, type VersionOperation } from './clients/version-client.js';
-import type { Shape } from './world/world.js';
+import type { Shape } from './world/shape.js';
 
 export type Step =
   /** One operation of a client; the next step comes `afterMs` later, answered or not. */
@@ -25,6 +27,7 @@ export type Step =
   | { readonly kind: 'targets'; readonly seed: number; readonly afterMs: number }
   /** The operator defines, removes or sets a storage class, or groups disks. */
   | { readonly kind: 'classes'; readonly seed: number; readonly afterMs: number }
+  | { readonly kind: 'dedup'; readonly request: DedupRequest; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'versions'; readonly operation: VersionOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
@@ -172,11 +175,32 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  return withTargets(
-    withBackups(
-      withEncoding(withClasses(withAccounts(withReplicas(withVersions({ seed, shape, clients, steps: mixed, workers: seed % 2 === 0 }))))),
-    ),
-  );
+  const additions = [withVersions, withReplicas, withAccounts, withClasses, withEncoding, withBackups, withDedup, withTargets];
+  return additions.reduce<History>((history, add) => add(history), { seed, shape, clients, steps: mixed, workers: seed % 2 === 0 });
+}
+
+/** The setting has started a run when the pool has been idle for this long. */
+export const AUTOMATIC_DEDUP_MS = DEDUP_PAUSE_MS + DEDUP_IDLE_MS;
+
+/** The seeds in regressions.test.ts have other remainders, and so keep the timing for which they were chosen. */
+const hasDedup = (seed: number): boolean => seed % 5 === 2;
+
+/** In every fifth history, makes content repeat and adds requests about deduplication. A run starts just before half of the crashes. */
+function withDedup(history: History): History {
+  if (!hasDedup(history.seed)) return history;
+  const random = seededRandom(Math.imul(history.seed, 0x7feb352d) ^ 0x428a2f98);
+  const ask = (request: DedupRequest, afterMs: number): Step => ({ kind: 'dedup', request, seed: random.below(2 ** 31), afterMs });
+  const steps = history.steps.flatMap((each): readonly Step[] => {
+    // A run that reaches its end writes a new backup.
+    if (each.kind === 'goBack') return [ask('slowRun', 1000), ask('cancel', 0), each];
+    if (each.kind === 'crash' || each.kind === 'takeOver') return random.below(2) === 0 ? [ask('run', random.below(100)), each] : [each];
+    if (each.kind !== 'operation') return [each];
+    if (each.operation === 'create' || each.operation === 'save') return [{ ...each, operation: 'duplicate' }];
+    if (random.below(isLong(history.seed) ? 50 : 10) !== 0) return [each];
+    const request = weighted(random, dedupWeights);
+    return [ask(request, request === 'on' ? AUTOMATIC_DEDUP_MS : random.below(random.below(2) === 0 ? 30 : 300)), each];
+  });
+  return { ...history, shape: { ...history.shape, duplicates: true }, steps };
 }
 
 /** In every fourth history, adds changes that go to targets. One comes just before each crash, and a few are followed by an hour. */
@@ -195,7 +219,7 @@ function withTargets(history: History): History {
 /** In a history that rewrites data, adds an index backup after a third of the steps, and a return to it after two thirds. */
 function withBackups(history: History): History {
   const { steps } = history;
-  if (!steps.some(({ kind }) => kind === 'classes' || kind === 'repack')) return history;
+  if (!hasDedup(history.seed) && !steps.some(({ kind }) => kind === 'classes' || kind === 'repack')) return history;
   const third = Math.floor(steps.length / 3);
   const backup: Step = { kind: 'job', job: 'snapshot', action: 'start', afterMs: 0 };
   return { ...history, steps: steps.toSpliced(2 * third, 0, { kind: 'goBack' }).toSpliced(third, 0, backup) };
@@ -335,6 +359,8 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
     case 'classes':
     case 'objects':
       return { kind, seed, afterMs: pause(random) };
+    case 'dedup':
+      return { kind, request: weighted(random, dedupWeights), seed, afterMs: pause(random) };
     case 'snapshots':
       return { kind, operation: weighted(random, snapshotWeights), seed, afterMs: pause(random) };
     case 'versions':
@@ -410,6 +436,8 @@ export function describeStep(step: Step): string {
     case 'snapshots':
     case 'versions':
       return `${step.kind}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
+    case 'dedup':
+      return `dedup: ${step.request} (${step.seed}), then ${step.afterMs} ms`;
     case 'fault':
       return `fault: ${step.fault} (${step.seed})`;
     case 'crash':

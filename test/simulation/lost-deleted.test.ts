@@ -9,7 +9,8 @@ import { ignoreFailure, OperatingError } from '../../src/base/errors.js';
 import { CHANGE_STEP_ROWS, KiB } from '../../src/base/limits.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { caller, O_RDWR, readFile, writeFile } from '../pool/pool-rig.js';
-import { SHARD_BYTES_MAX, World } from './world/world.js';
+import { SHARD_BYTES_MAX } from './world/shape.js';
+import { World } from './world/world.js';
 
 const LIMIT_MS = 10 * 60_000;
 const code = { k: 2, m: 1 };

@@ -12,6 +12,7 @@ import type { Member } from '../../src/disk/identity/membership.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';
 import { chooseClassRequest } from './clients/class-requests.js';
+import { requestDedup, type DedupRequest } from './dedup-requests.js';
 import type { Faults } from './world/faults.js';
 import { expect } from './violation.js';
 import type { World } from './world/world.js';
@@ -95,6 +96,14 @@ export class Operator {
       await ask(pool, request);
     });
     return JSON.stringify(request);
+  }
+
+  askDedup(request: DedupRequest, seed: number): void {
+    const { pool, working } = this.#world.process ?? {};
+    if (pool === undefined || working === undefined) return;
+    this.#ask(`dedup ${request}`, async () => {
+      await requestDedup(pool, working.rows(), request, seededRandom(seed));
+    });
   }
 
   /** Asks for a change of the disks; one at a time. @returns what was asked, undefined: nothing */

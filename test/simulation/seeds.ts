@@ -22,7 +22,8 @@ export async function testSeeds(t: Pick<Test, 'test'>, first: number, last: numb
     );
     test.ok([...seen].some((what) => what.startsWith('workers: killed')));
     test.ok(seen.has('extents read after a return to an index backup'));
-    for (const what of [...blobs, 'pools: encoded with classes and snapshots', 'crashes during a conversion'])
+    const dedup = ['dedup: bytes freed by the operator', 'dedup: crashes during a run'];
+    for (const what of [...blobs, ...dedup, 'pools: encoded with classes and snapshots', 'crashes during a conversion'])
       test.ok(seen.has(what), what);
   });
 }

@@ -17,7 +17,7 @@ import type { ControlRequest, Verb } from '../../../src/admin/operations.js';
 const NAMES = ['STANDARD', 'A', 'B'];
 const GROUP = 'g';
 
-const inTable = (rows: Rows, table: number): Row[] =>
+export const inTable = (rows: Rows, table: number): Row[] =>
   [...rows].flatMap(([key, value]) => (parseInt(key.slice(0, 2), 16) === table ? { key: Buffer.from(key, 'hex'), value } : []));
 
 /** @param rows those of the index */

@@ -47,6 +47,7 @@ export type Operation =
   | 'sync'
   // In some histories (history.ts).
   | 'quota'
+  | 'duplicate'
   | 'scatter';
 
 /** How often each is chosen. */
@@ -106,6 +107,8 @@ export class Client extends RangeOperations {
         return this.write(random, 20_000 + random.below(180_000), (file) => (random.below(2) === 0 ? 0 : file.content.length));
       case 'save':
         return this.save(random);
+      case 'duplicate':
+        return this.duplicate(random);
       case 'scatter':
         return this.scatter(random);
       case 'truncate':

@@ -5,6 +5,7 @@ import type { Random } from '../../../src/base/async/clock.js';
 import type { Handle } from '../../../src/namespace/api/namespace.js';
 import { firstDifference, ModelFile } from './model.js';
 import { expect } from '../violation.js';
+import { COMMON_SIZES } from '../world/duplicates.js';
 import { NameOperations } from './name-operations.js';
 
 const O_RDWR = 2;
@@ -47,7 +48,7 @@ export class ContentOperations extends NameOperations {
   }
 
   protected put(file: ModelFile, random: Random, offset: number, bytes: number): Awaitable<number> {
-    const data = this.world.content(pattern(bytes, random.below(2 ** 31)));
+    const data = this.world.content(pattern(bytes, random.below(2 ** 31)), offset);
     const handle = must(this.pick(random, file.handles), 'it is open');
     file.change(this.written(offset, data), this.head);
     return this.namespace.write(file.ino, handle, offset, data, this.caller);
@@ -136,6 +137,16 @@ export class ContentOperations extends NameOperations {
     const file = this.openFile(random);
     if (file === undefined) return;
     await this.writeTo(file, random, 0, 30_000 + random.below(150_000));
+    await this.flushed(file, false, (handle) => this.namespace.flush(file.ino, handle));
+  }
+
+  /** Commits content of a common size, in a new file if the chosen name is free. */
+  protected async duplicate(random: Random): Promise<void> {
+    await this.create(random);
+    const file =
+      [...this.files.values()].find(({ handles, content }) => handles.length > 0 && content.length === 0) ?? this.openFile(random);
+    if (file === undefined) return;
+    await this.writeTo(file, random, 0, must(this.pick(random, COMMON_SIZES), 'there are some'));
     await this.flushed(file, false, (handle) => this.namespace.flush(file.ino, handle));
   }
 

@@ -148,7 +148,7 @@ export class TargetClient extends Session {
     if (isLong) this.world.count('targets: outages of an hour');
     const bucket = this.#bucket(random.below(2) === 0 ? WATCHED : COPIED);
     const [key, file] = [must(this.pick(random, KEYS), 'there are keys'), must(this.pick(random, FILES), 'there are files')];
-    const data = this.world.content(random.bytes((this.#size += 1 + random.below(400))));
+    const data = this.world.content(random.bytes((this.#size += 1 + random.below(400))), 0);
     const operations = [
       () => this.#put(bucket, key, data),
       () => this.#put(bucket, key, data),

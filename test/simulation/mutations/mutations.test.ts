@@ -5,6 +5,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { byTier } from '../../support/tier.js';
+import { collidingHashes, slowMoves } from './dedup-mutations.js';
 import { faultyEncoder } from './digest-mutations.js';
 import { run } from '../driver.js';
 import { mutations, slowReads } from './mutations.js';
@@ -185,6 +186,31 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     invariant: 'I14',
     profile: profiles.movesAfterBackup,
     caught: [['I14 going back', /has freed blob/]],
+  },
+  'keep a duplicate for the index backup': {
+    invariant: 'I14',
+    profile: profiles.sharingAfterBackup,
+    caught: [['I14 going back', /has not changed/]],
+  },
+  'compare bytes before sharing them': {
+    invariant: 'dedup',
+    profile: profiles.duplicates,
+    caught: [['bytes', /differs at/]],
+    control: collidingHashes,
+  },
+  'share only an unchanged extent': {
+    invariant: 'dedup',
+    profile: profiles.writesDuringDedup,
+    caught: [['bytes', /differs at/]],
+    control: slowMoves,
+  },
+  'share only an original that still exists': {
+    invariant: 'I5',
+    profile: profiles.vanishingOriginals,
+    from: 7,
+    // The transaction refuses a reference to a blob without a row.
+    caught: [['jobs', /the index has no location of blob/]],
+    control: slowMoves,
   },
   'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
   'scrub the replicas': {

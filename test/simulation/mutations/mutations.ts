@@ -22,6 +22,7 @@ import { encodePrefix, geometryOf, recordSeed } from '../../../src/storage/forma
 import { SEGMENT_DIRECTORY, segmentPath } from '../../../src/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
 import { mutant } from '../../quorum/mutants.js';
+import { dedupMutations } from './dedup-mutations.js';
 import { digestMutations } from './digest-mutations.js';
 import { over, onFiles } from '../world/override.js';
 import type { Mutation } from './mutation.js';
@@ -257,5 +258,6 @@ export const mutations = {
   'release what a dead worker held': replacing(StoreHost.prototype, 'close', () => async () => undefined),
   ...snapshotMutations,
   ...versionMutations,
+  ...dedupMutations,
   'answer when a revocation is durable': versionMutations['answer when a version is durable'],
 } satisfies Readonly<Record<string, Mutation>>;

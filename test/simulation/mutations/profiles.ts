@@ -4,11 +4,12 @@
  */
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { Operation } from '../clients/client.js';
+import type { DedupRequest } from '../dedup-requests.js';
 import type { SnapshotOperation } from '../clients/snapshot-client.js';
 import type { BucketKind, VersionOperation } from '../clients/version-client.js';
 import type { Fault } from '../world/faults.js';
-import type { History, Step } from '../history.js';
-import type { Shape } from '../world/world.js';
+import { AUTOMATIC_DEDUP_MS, type History, type Step } from '../history.js';
+import type { Shape } from '../world/shape.js';
 
 /** The history of a seed. */
 export type Profile = (seed: number) => History;
@@ -88,6 +89,11 @@ class Script {
     return this;
   }
 
+  dedup(request: DedupRequest, thenMs: number): this {
+    this.steps.push({ kind: 'dedup', request, seed: this.#seed(), afterMs: thenMs });
+    return this;
+  }
+
   goBack(): this {
     this.steps.push({ kind: 'goBack' });
     return this;
@@ -142,6 +148,15 @@ export function onVersions(bucket: BucketKind, first: VersionOperation[], repeat
     script.versions('read');
   });
   return (seed) => ({ ...history(seed), bucket });
+}
+
+/** The history begins with several files that have equal ranges. */
+function onDuplicates(write: (script: Script) => void): Profile {
+  const history = (script: Script): void => {
+    times(5, () => script.does(0, ['duplicate', 'save'], 50));
+    write(script);
+  };
+  return profile(history, { duplicates: true });
 }
 
 export const profiles = {
@@ -307,6 +322,22 @@ export const profiles = {
     times(5, () => script.changeClasses(500));
     script.death().goBack();
   }),
+  /** A dry run, the setting and a calm period each find duplicates. No client copies, so only deduplication shares data. */
+  duplicates: onDuplicates((script) => {
+    script.dedup('dryRun', 3000).dedup('on', AUTOMATIC_DEDUP_MS).dedup('off', 50).does(0, ['save', 'save', 'save', 'sync'], 100);
+  }),
+  /** Data is shared after an index backup. The run is cancelled before it writes a new one. */
+  sharingAfterBackup: onDuplicates((script) => script.backUp(500).dedup('slowRun', 1000).dedup('cancel', 5000).death().goBack()),
+  /** Duplicates are overwritten while the job runs. */
+  writesDuringDedup: onDuplicates((script) => script.dedup('run', 300).does(0, ['save', 'save', 'save'], 5000)),
+  /** One client overwrites the original while the job shares it with the file of another. */
+  vanishingOriginals: profile(
+    (script) => {
+      script.does(0, ['create', 'save'], 50).does(1, ['create', 'save'], 3000);
+      script.dedup('run', 200).does(0, ['save', 'save', 'save'], 5000);
+    },
+    { clients: 2, duplicates: true },
+  ),
   /** Several epochs write a little each. */
   epochs: profile((script) => {
     times(3, () =>

@@ -17,7 +17,8 @@ import { writeOn } from '../clients/stale-process.js';
 import { SimulatedReplicas, SimulatedWorking } from './replicas.js';
 import { expect } from '../violation.js';
 import { ProcessClock, VirtualTime } from './virtual-time.js';
-import { SHARD_BYTES_MAX, type World } from './world.js';
+import { SHARD_BYTES_MAX } from './shape.js';
+import type { World } from './world.js';
 
 const LIMIT_MS = 30 * 60_000;
 const quiet = (): void => undefined;

@@ -13,7 +13,8 @@ import { SECTOR_BYTES } from '../../support/simulated/file.js';
 import type { SimulatedMedium, OperationKind } from '../../support/simulated/medium.js';
 import { divergedCopy, fingerprint } from './diverged-copy.js';
 import { expect } from '../violation.js';
-import { SHARD_BYTES_MAX, type World } from './world.js';
+import { SHARD_BYTES_MAX } from './shape.js';
+import type { World } from './world.js';
 import { forgeOtherHistory, forgeWrongParity } from './wrong-shards.js';
 
 export type Fault =

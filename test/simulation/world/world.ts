@@ -9,7 +9,7 @@ import { cipherFor } from '../../../src/base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newUuid, type DiskNumber, type BlobId } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { formatCode, type Code } from '../../../src/base/values/code.js';
+import { formatCode } from '../../../src/base/values/code.js';
 import { planVoters } from '../../../src/config/code.js';
 import type { Layers, PoolEnvironment } from '../../../src/pool/environment.js';
 import { initialisePool } from '../../../src/pool/offline/initialise-pool.js';
@@ -33,30 +33,16 @@ import { has, SimulatedReplicas, SimulatedWorking, type ReplicaState, type Rows 
 import { difference, Trace } from './trace.js';
 import { expect, Violation } from '../violation.js';
 import { Watch } from '../watch.js';
+import { Duplicates, observeDedup } from './duplicates.js';
 import { firstSlots, keysOf, makeCompressible, observeBlobs } from './encoding.js';
 import { PoolProcess } from './pool-process.js';
+import { SHARD_BYTES_MAX, type Shape } from './shape.js';
 import type { ProcessClock } from './virtual-time.js';
 import { VirtualTime } from './virtual-time.js';
-
-export interface Shape {
-  readonly disks: number;
-  readonly code: Code;
-  readonly durability: 'interval' | 'close';
-  /** The capacity of each initial disk. Disks that are added later are scaled from it. */
-  readonly capacityMiB?: number;
-  /** The size at which a segment takes no more records. */
-  readonly segmentKiB?: number;
-  /** The disks' file systems cannot punch holes, so they free only entire files. */
-  readonly wholeFiles?: boolean;
-  /** The pool is encrypted and compressed, and the clients write content that partly compresses. */
-  readonly encoded?: boolean;
-}
 
 /** The journal is small so that it fills up. The longest entry takes a quarter of it. */
 const JOURNAL_RING_BYTES = 1 * MiB;
 const SEGMENT_KIB = 512;
-/** The shard size of the largest blobs in the simulation. */
-export const SHARD_BYTES_MAX = 32 * KiB;
 /** This is enough for a few hundred of the histories' files on each disk. */
 const CAPACITY_MIB = 512;
 /** Opening takes only seconds even with stalling disks, so a longer time is a hang. */
@@ -93,6 +79,7 @@ export class World {
   quotas = false;
   /** The bytes of every blob, if a client has asked for them to be recorded. */
   storedBlobs: Map<BlobId, Buffer> | undefined;
+  readonly #duplicates: Duplicates | undefined;
   #thin = false;
   /** The host on which the next process runs. */
   #host = 1;
@@ -112,6 +99,7 @@ export class World {
       this.#schedule(operation, run);
     });
     this.keys = shape.encoded === true ? keysOf(seed) : undefined;
+    this.#duplicates = shape.duplicates === true ? new Duplicates(shape, seed) : undefined;
     const ids = seededRandom(seed);
     const { disks, code } = shape;
     const plan = planVoters(
@@ -150,9 +138,10 @@ export class World {
     this.#follow(this.membership);
   }
 
-  /** Turns random bytes into the content that clients write to this pool. */
-  content(random: Uint8Array): Buffer {
-    return this.keys === undefined ? Buffer.from(random) : makeCompressible(Buffer.from(random));
+  /** Turns random bytes into the content that clients write to this pool. Without an offset in a file, it may be shorter. */
+  content(random: Uint8Array, offset?: number): Buffer {
+    const data = this.keys === undefined ? Buffer.from(random) : makeCompressible(Buffer.from(random));
+    return this.#duplicates?.repeat(data, offset) ?? data;
   }
 
   /** Counts an operation or event. */
@@ -243,6 +232,7 @@ export class World {
       },
     }).then((pool) => {
       process.pool = pool;
+      observeDedup(pool, (what, times) => this.count(what, times));
       if (!process.fenced) this.#follow(pool.diskSet.membership);
       return pool;
     });

@@ -1,0 +1,85 @@
+/** The mutations that remove a defence of deduplication, and the harmless changes that make the pool depend on that defence. */
+import { chunkHashKey } from '../../../src/index/schema/dedup-rows.js';
+import { KeptBlobs } from '../../../src/namespace/content/kept-blobs.js';
+import { Chunker } from '../../../src/namespace/dedup/chunker.js';
+import { Matcher } from '../../../src/namespace/dedup/matcher.js';
+import { BlobRewriter, type Moved, type RewriterOptions } from '../../../src/namespace/packing/blob-rewriter.js';
+import { blobUserOf } from '../../../src/namespace/packing/blob-users.js';
+import type { Mutation } from './mutation.js';
+import { replacing } from './version-mutations.js';
+
+const SLOW_MOVE_MS = 500;
+const optionsOf = (rewriter: BlobRewriter): RewriterOptions => Reflect.get(rewriter, 'options') as RewriterOptions;
+
+/** A later patch wraps an earlier one. */
+function together(...mutations: readonly Mutation[]): Mutation {
+  return {
+    patch: () => {
+      const restorers = mutations.map(({ patch }) => patch?.());
+      return () => {
+        for (const restore of restorers.toReversed()) restore?.();
+      };
+    },
+  };
+}
+
+/** Hashes have three bits. */
+export const collidingHashes = replacing(
+  Chunker.prototype,
+  'partsOf',
+  (partsOf) =>
+    async function (this: Chunker, ...given) {
+      const parts = await partsOf.apply(this, given);
+      return parts.map((part) => ({ ...part, key: chunkHashKey(0, Buffer.alloc(8, (part.key.at(-1) ?? 0) % 8)) }));
+    },
+);
+
+/** Clients have time to change files between the comparison and the move. */
+export const slowMoves = replacing(
+  BlobRewriter.prototype,
+  'move',
+  (move) =>
+    async function (this: BlobRewriter, ...given) {
+      await optionsOf(this).clock.sleep(SLOW_MOVE_MS);
+      return move.apply(this, given);
+    },
+);
+
+const movesChangedExtents = replacing(
+  BlobRewriter.prototype,
+  'move',
+  (move) =>
+    async function (this: BlobRewriter, moved, ...rest) {
+      const { index } = optionsOf(this).metadataStore;
+      const present: Moved[] = [];
+      for (const { user, extents } of moved) {
+        const value = await index.get(user.key);
+        const changed = value && blobUserOf(optionsOf(this).metadataStore, { key: user.key, value });
+        if (changed !== undefined) present.push({ user: changed, extents });
+      }
+      return move.call(this, present, ...rest);
+    },
+);
+
+const movesToAnyBlob = replacing(
+  BlobRewriter.prototype,
+  'move',
+  (move) =>
+    function (this: BlobRewriter, moved) {
+      return move.call(this, moved);
+    },
+);
+
+export const dedupMutations = {
+  'compare bytes before sharing them': together(
+    collidingHashes,
+    replacing(Matcher.prototype, 'confirm', () => async (_, proposed) => [...proposed]),
+  ),
+  'keep a duplicate for the index backup': replacing(
+    KeptBlobs.prototype,
+    'leave',
+    () => async (change, blob) => change.addReferences(blob, -1),
+  ),
+  'share only an unchanged extent': together(movesChangedExtents, slowMoves),
+  'share only an original that still exists': together(movesToAnyBlob, slowMoves),
+} satisfies Readonly<Record<string, Mutation>>;
