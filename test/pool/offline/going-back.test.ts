@@ -94,6 +94,45 @@ t.test('converted and repacked files survive a recovery from the backup before',
   t.ok((await readFile(pool, 'small0')).equals(pattern(9000, 0)));
 });
 
+t.test('deduplicated files survive a recovery from the backup before, and from the one that the job writes', async (t) => {
+  const rig = await PoolRig.create(t, 3);
+  let pool = await rig.open();
+  const chunk = pattern(2 ** 20, 2);
+  const small = Object.fromEntries(Array.from({ length: 20 }, (_, at) => [`small${at}`, pattern(9000, at + 4)]));
+  const files = Object.entries({ whole: content, part: Buffer.concat([chunk, pattern(300_000, 3)]), ...small });
+  const writeAll = async (suffix: string): Promise<void> => {
+    for (const [name, data] of files) await writeFile(pool, name + suffix, name === 'part' && suffix !== '' ? chunk : data);
+    await pool.namespace.packer.packAll();
+  };
+  const recoverAndRead = async (): Promise<void> => {
+    await freeAll(pool);
+    await checkRows(pool.index);
+    await rig.close(pool);
+    await loseVoters(rig);
+    t.has(await recover(rig, { kind: 'latest' }), { lostBlobCount: 0 });
+    pool = await rig.open();
+    for (const [name, data] of files) t.ok((await readFile(pool, name)).equals(data), name);
+  };
+  const shared = { freedBytes: content.length + chunk.length + 20 * 9000 };
+  await pool.services?.renewal.stop();
+  for (const suffix of ['.original', '']) await writeAll(suffix);
+  await backUp(pool);
+  // A run that the setting has started leaves the next backup to the renewal.
+  t.has(await runJob(pool, 'dedup', { automatic: true }), shared);
+  await recoverAndRead();
+  if (longOnly !== false) return;
+
+  await t.rejects(runJob(pool, 'dedup'), /frees nothing until/);
+  await rig.close(pool);
+  await discardUnknownData({ ...rig, definition: await readDefinition(rig.folders, 'p'), log: quiet, progress: quiet });
+  pool = await rig.open();
+  await backUp(pool);
+  t.has(await runJob(pool, 'dedup'), shared, 'the older index knows nothing of the first run');
+  t.equal(await blobCount(pool), 4, 'the originals and the unique part remain');
+  for (const [name] of files) await pool.namespace.unlink(1, `${name}.original`);
+  await recoverAndRead();
+});
+
 async function created(pool: Pool, name: string): Promise<[number, number]> {
   const { attributes, handle } = await pool.namespace.create(1, name, 0o644, O_RDWR, caller);
   return [attributes.ino, handle];
