@@ -59,6 +59,8 @@ for (const kept of byTier(['c'], COPIES))
       await run('cp', ['-a', '--reflink=never', ...sources, pool.at(name)]);
     };
     await pool.mount();
+    // Right after a mount, df may count the reserves of the disks as used. A run refreshes it.
+    await dedup(pool, '--watch');
     const empty = await space(pool);
     for (const name of COPIES) await copy(name);
     const times = async (): Promise<string> =>
@@ -78,8 +80,9 @@ for (const kept of byTier(['c'], COPIES))
     await until('df shows little more than one copy', async () => (await space(pool, empty)).df <= 1.2 * one.df, 120_000);
     // The unmount releases the space that the open segment files have allocated ahead.
     await pool.remount();
-    const shared = await space(pool, empty);
-    for (const by of ['df', 'disks'] as const) t.ok(shared[by] <= 1.3 * one[by], `${by}: ${shared[by]} for five, ${one[by]} for one`);
+    const { disks } = await space(pool, empty);
+    t.ok(disks <= 1.3 * one.disks, `the disks hold ${disks} for five, and ${one.disks} for one`);
+    await until('df settles after the mount', async () => (await space(pool, empty)).df <= 1.3 * one.df);
     t.equal(await times(), timesBefore);
     t.match(await statusOf(pool), { health: 'good', dedup: { enabled: false, saved_bytes: saved } });
     t.match(await readFile(pool.at('.ostraka', 'stats'), 'utf8'), `dedup_saved_bytes ${saved}\n`);
