@@ -96,7 +96,8 @@ async function inodesOf(pool: Pool): Promise<Map<number, InodeRow | undefined>> 
 
 function isUnchanged(before: InodeRow, now: InodeRow | undefined): boolean {
   if (now === undefined || now.links === 0 || now.generation !== before.generation || now.size !== before.size) return false;
-  return sameTime(now.mtime, before.mtime) && sameTime(now.ctime, before.ctime);
+  // A client that dates content itself can change it without a new time.
+  return now.changes === before.changes && sameTime(now.mtime, before.mtime) && sameTime(now.ctime, before.ctime);
 }
 
 async function readUnchanged(world: World, pool: Pool, present: ReadonlyMap<number, InodeRow | undefined>): Promise<void> {
