@@ -121,7 +121,8 @@ export class Dedup implements JobKind {
     // Small files can share only what is in a blob. A full pool leaves them in the index.
     await namespace.packer.packAll().catch(ignoreFailure);
     const fresh = { number: index.headPosition + 1, below: storage.nextBlob, readBytes: 0, freedBytes: 0 };
-    const { number, below, ...counts } = v.parse(v.fallback(cursorSchema, fresh), context.cursor);
+    const { number: saved, below, ...counts } = v.parse(v.fallback(cursorSchema, fresh), context.cursor);
+    const number = dryRun ? saved : fresh.number;
     // Durable data must not come to depend on shards that a failed sync could still lose.
     await index.durable();
     const totals: DedupTotals = { ...counts, leftBytes: { unhealthy: 0, full: 0, changing: 0 } };

@@ -46,18 +46,22 @@ export class Originals {
    * @param copies all in this blob
    */
   async compare(blob: BlobId, copies: readonly Copy[], data: Buffer): Promise<Copy[] | undefined> {
-    const { windows, pins } = this.parts;
+    const { windows } = this.parts;
     const start = copies.reduce((least, { blobOffset }) => Math.min(least, blobOffset), Infinity);
     const end = copies.reduce((most, copy) => Math.max(most, storedSpan(copy).end), 0);
     if (end > windows.bytes) return [];
     const stored = windows.take();
     try {
-      const verifying = pins.with(blob, () => this.#verify(blob)).catch(orElse(false));
-      const [isIntact, isRead] = await Promise.all([verifying, readBlob(this.parts, blob, start, stored.subarray(start, end))]);
+      const [isIntact, isRead] = await Promise.all([this.isIntact(blob), readBlob(this.parts, blob, start, stored.subarray(start, end))]);
       return isIntact && isRead ? copies.filter((copy) => hasSameBytes(copy, stored, data)) : undefined;
     } finally {
       windows.give(stored);
     }
+  }
+
+  /** Reads all shards, unless that was done recently. */
+  isIntact(blob: BlobId): Promise<boolean> {
+    return this.parts.pins.with(blob, () => this.#verify(blob)).catch(orElse(false));
   }
 
   /** An ordinary read skips the parity, and succeeds with damaged shards. */

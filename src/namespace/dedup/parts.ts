@@ -25,7 +25,7 @@ export interface DedupTotals {
 }
 
 export interface DedupRun {
-  /** A positive number that differs from that of the previous run. A run that resumes keeps it. */
+  /** A positive number that differs from that of the previous run. Only a dry run keeps it when it resumes. */
   readonly number: number;
   /** Only blobs with lower ids are examined. */
   readonly below: BlobId;

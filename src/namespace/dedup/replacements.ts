@@ -105,12 +105,20 @@ export class Replacements {
     const { totals, number } = this.run;
     for (const { location, users, duplicates, places } of this.#waiting.values()) {
       const copies = [...duplicates.flatMap((copy) => this.#moved(copy, fresh)), ...places.map((place) => ({ ...place, blob: fresh }))];
-      if (await this.#replace(location.blob, users, inOrder(copies))) totals.freedBytes += location.bytes;
+      if ((await this.#areIntact(copies, fresh)) && (await this.#replace(location.blob, users, inOrder(copies))))
+        totals.freedBytes += location.bytes;
       else {
         totals.leftBytes.changing += contentBytesOf(location);
         await this.parts.table.record(location.blob, number);
       }
     }
+  }
+
+  /** The run may have been paused for days since the comparison. */
+  async #areIntact(copies: readonly Copy[], fresh: BlobId): Promise<boolean> {
+    for (const blob of new Set(copies.map((copy) => copy.blob)))
+      if (blob !== fresh && !(await this.parts.originals.isIntact(blob))) return false;
+    return true;
   }
 
   /** Returns false if the blob still has extents. None is moved if some have appeared or changed since the search. */

@@ -4,6 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { check, repair } from '../../../src/durability/check/check.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
+import { DEDUP_VERIFIED_MS } from '../../../src/namespace/limits.js';
 import { checkRows } from '../check.js';
 import { copyFile, inSnapshot, overwrite, storedBytes } from '../classes/fixture.js';
 import { collect, contentOf, damageRow, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../fixture.js';
@@ -50,6 +51,17 @@ t.test('data waits while a disk of the original is missing, whenever that goes',
     if (asked <= answers) break;
     t.same([freedBytes, (await dedup(pool)).freedBytes], [0, BLOB], `after ${answers} answers`);
   }
+});
+
+t.test('an original is verified again after a long pause', async (t) => {
+  const { pool, original } = await withDuplicate(t, partly.subarray(BLOB));
+  const pause = async (bytes = 0): Promise<void> => {
+    if (bytes === 0) return;
+    pool.storage.lose(original, 5);
+    const laterMs = systemClock.monotonicMs() + DEDUP_VERIFIED_MS;
+    t.capture(systemClock, 'monotonicMs', () => laterMs);
+  };
+  t.equal((await dedup(pool, { pause })).freedBytes, 0);
 });
 
 t.test('an unreadable blob is left for the next run', async (t) => {
