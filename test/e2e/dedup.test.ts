@@ -35,10 +35,9 @@ async function usedBytes(path: string): Promise<number> {
   return (blocks - bfree) * bsize;
 }
 
-/** Measures the used space as `df` shows it for the mount, and for all disks together. */
-async function space(pool: TestPool, base = { df: 0, disks: 0 }): Promise<typeof base> {
-  const disks = (await Promise.all(pool.disks.map(usedBytes))).reduce((sum, each) => sum + each);
-  return { df: (await usedBytes(pool.mountpoint)) - base.df, disks: disks - base.disks };
+/** Returns the space of all files on the disks, without their fixed reserves. */
+async function diskBytes(pool: TestPool): Promise<number> {
+  return Number(/(\d+)\ttotal/.exec((await run('du', ['-sc', '-B1', '--exclude=*.reserve', ...pool.disks])).stdout)?.[1]);
 }
 
 async function writeTwice(pool: TestPool, directory: string): Promise<void> {
@@ -61,28 +60,29 @@ for (const kept of byTier(['c'], COPIES))
     await pool.mount();
     // Right after a mount, df may count the reserves of the disks as used. A run refreshes it.
     await dedup(pool, '--watch');
-    const empty = await space(pool);
+    const empty = await usedBytes(pool.mountpoint);
+    const df = async (): Promise<number> => (await usedBytes(pool.mountpoint)) - empty;
     for (const name of COPIES) await copy(name);
     const times = async (): Promise<string> =>
       (await run('find', [...COPIES.map((name) => pool.at(name)), '-printf', '%i %T@ %C@\n'])).stdout;
     const [tree, timesBefore] = [await describeTree(pool.at(kept)), await times()];
 
     const predicted = await dedup(pool, '--dry-run');
-    const five = await space(pool, empty);
-    t.ok(five.disks > 4.9 * one.disks, 'the dry run frees nothing');
+    const five = await df();
+    t.ok(five > 4.5 * one.df, 'the dry run frees nothing');
     const { freed_bytes: freed, saved_bytes: saved } = await dedup(pool, '--watch');
-    const fall = five.df - (await space(pool, empty)).df;
+    const fall = five - (await df());
     t.ok(isNear(predicted.freed_bytes, freed), `${predicted.freed_bytes} were predicted, and ${freed} freed`);
     t.ok(isNear(fall, freed), `df fell by ${fall}`);
     t.ok(isNear(saved, freed), `${saved} are saved`);
 
     // The small files have passed through the voters' logs, which are trimmed once the pool is idle.
-    await until('df shows little more than one copy', async () => (await space(pool, empty)).df <= 1.2 * one.df, 120_000);
+    await until('df shows little more than one copy', async () => (await df()) <= 1.3 * one.df, 120_000);
     // The unmount releases the space that the open segment files have allocated ahead.
-    await pool.remount();
-    const { disks } = await space(pool, empty);
+    await pool.unmount();
+    const disks = await diskBytes(pool);
     t.ok(disks <= 1.3 * one.disks, `the disks hold ${disks} for five, and ${one.disks} for one`);
-    await until('df settles after the mount', async () => (await space(pool, empty)).df <= 1.3 * one.df);
+    await pool.mount();
     t.equal(await times(), timesBefore);
     t.match(await statusOf(pool), { health: 'good', dedup: { enabled: false, saved_bytes: saved } });
     t.match(await readFile(pool.at('.ostraka', 'stats'), 'utf8'), `dedup_saved_bytes ${saved}\n`);

@@ -122,6 +122,7 @@ export class Dedup implements JobKind {
     await namespace.packer.packAll().catch(ignoreFailure);
     const fresh = { number: index.headPosition + 1, below: storage.nextBlob, readBytes: 0, freedBytes: 0 };
     const { number: saved, below, ...counts } = v.parse(v.fallback(cursorSchema, fresh), context.cursor);
+    // A resumed run must examine the blobs that were waiting for their replacement, but a dry run must count none twice.
     const number = dryRun ? saved : fresh.number;
     // Durable data must not come to depend on shards that a failed sync could still lose.
     await index.durable();
