@@ -46,12 +46,15 @@ export class Chunker {
         const offset = extent.offset + blobOffset - extent.blobOffset;
         const start = offset % this.#chunkBytes;
         const bytes = Math.min(extentEnd - blobOffset, this.#chunkBytes - start);
+        const own = data.subarray(blobOffset, blobOffset + bytes);
         const hash =
           start === 0 && (endsFile || bytes === this.#chunkBytes)
-            ? checksum(data.subarray(blobOffset, blobOffset + bytes))
+            ? checksum(own)
             : await this.#hashAcrossExtents(user, data, { start: offset - start, end: offset - start + this.#chunkBytes }, bytes);
         if (hash !== undefined)
           found.push({ key: chunkHashKey(storageClass, hash), start, end: start + bytes, blob: extent.blob, blobOffset });
+        else if (await this.#liesBetweenHoles(user))
+          found.push({ key: chunkHashKey(storageClass, checksum(own)), start: 0, end: bytes, blob: extent.blob, blobOffset });
         blobOffset += bytes;
         if (++steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
       }
@@ -59,7 +62,14 @@ export class Chunker {
     return found;
   }
 
-  /** Returns undefined if the chunk is unreadable, or so fragmented that it is left to the repacker. Holes count as zeros. */
+  /** The repacker cannot join such an extent with others, and a sparse copy of the file has the same one. */
+  async #liesBetweenHoles({ key, extent }: BlobUser): Promise<boolean> {
+    const end = extent.offset + extent.bytes + 1;
+    const near = await extentsBackFrom(this.parts.metadataStore.index, parseExtentKey(key), extent.offset, end, 2);
+    return near?.filter(({ offset, bytes }) => offset + bytes >= extent.offset).length === 1;
+  }
+
+  /** Returns undefined if the chunk is unreadable, has too many extents, or is much larger than this part. Holes count as zeros. */
   async #hashAcrossExtents(user: BlobUser, data: Buffer, chunk: Span, partBytes: number): Promise<Buffer | undefined> {
     const content = parseExtentKey(user.key);
     const name = `${content.ino} ${content.generation} ${chunk.start}`;

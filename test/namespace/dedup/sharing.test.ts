@@ -1,10 +1,12 @@
 /** Tests which data comes to share a copy, and what a run reports. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { MiB } from '../../../src/base/limits.js';
 import { checkRows } from '../check.js';
-import { convert, IN_ARCHIVE, IN_STANDARD, inSnapshot, kindsOf, openRig, setClass, storedBytes } from '../classes/fixture.js';
+import { convert, IN_ARCHIVE, IN_STANDARD, inSnapshot, kindsOf, openRig, overwrite, setClass, storedBytes } from '../classes/fixture.js';
 import { collect, contentOf, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool } from '../fixture.js';
 import { connectLoans, readFile, settleLoans, shareFile } from '../loans/rig.js';
+import { MemoryStorage } from '../memory-storage.js';
 import { md5, owner } from '../objects/fixture.js';
 import { readLive } from '../snapshots/trees.js';
 import { BLOB, CHUNK, dedup, mkdir, NONE_LEFT, savedBytes } from './fixture.js';
@@ -58,6 +60,27 @@ t.test('aligned ranges are shared, within a file too', async (t) => {
     const ino = await writeFile(pool.namespace, ROOT, 'b', content);
     await dedup(pool);
     t.same([(await storedBytes(pool)) - image.length, content.equals(await contentOf(pool.namespace, ino))], [ownBytes, true], name);
+    await checkRows(pool.index);
+  }
+});
+
+t.test('copies of a file with many holes are shared', async (t) => {
+  // The chunks have 1 MiB here. The first layout has many extents in each, and the second little data.
+  for (const { stride, length } of [
+    { stride: 32_768, length: 64 },
+    { stride: 1_000_000, length: 4 },
+  ]) {
+    const pool = await openPool(t, { storage: new MemoryStorage(8 * MiB) });
+    const runs = Array.from({ length }, (_, at) => pattern(8192, at));
+    const files = [];
+    for (const name of 'ab') {
+      const ino = await writeFile(pool.namespace, ROOT, name, Buffer.alloc(0));
+      for (const [at, run] of runs.entries()) await overwrite(pool, ino, at * stride, run);
+      files.push({ ino, content: await contentOf(pool.namespace, ino) });
+    }
+    await dedup(pool);
+    t.equal(await storedBytes(pool), Buffer.concat(runs).length);
+    for (const { ino, content } of files) t.ok(content.equals(await contentOf(pool.namespace, ino)));
     await checkRows(pool.index);
   }
 });
