@@ -29,6 +29,11 @@ export class HashTable {
     return mark !== FINISHED && mark !== run;
   }
 
+  /** Makes a blob due again, even in this run. */
+  async reopen(blob: BlobId): Promise<void> {
+    await this.parts.metadataStore.cleanUp((change) => change.delete(examinedKey(blob)));
+  }
+
   #decoded<T>(decode: (bytes: Buffer) => T, bytes: Buffer | undefined): T | undefined {
     try {
       return bytes && decode(bytes);

@@ -38,7 +38,7 @@ export interface DedupRun {
   /** Returns true if each shard is on a disk of its own that is online and has not failed. */
   readonly isOnline: (location: Location) => boolean;
   readonly onDamage: (location: Location, damage: ShardDamage) => void;
-  /** Is called once, with the size of the blobs that are due. */
+  /** Is called before each scan, with the size of the blobs that are due. */
   readonly onPlanned: (bytes: number) => void;
   /** Is called between two steps, with the size of the blobs that the step has dealt with. It may wait or throw. */
   readonly pause: (bytes?: number) => Promise<void>;

@@ -31,6 +31,7 @@ export class Pass {
   readonly #replacements = new Map<number, Replacements>();
   /** The freed bytes at the last attempt to gain room. */
   #reclaimedAt: number | undefined;
+  #hasReopened = false;
 
   constructor(
     private readonly parts: DedupParts,
@@ -44,9 +45,15 @@ export class Pass {
   }
 
   async all(): Promise<void> {
-    const { metadataStore } = this.parts;
-    const { directory = ROOT_INO, below, pause } = this.run;
+    const { directory = ROOT_INO, pause } = this.run;
     if (directory !== ROOT_INO) await this.#scope.limitTo(directory, pause);
+    await this.#scan();
+    if (this.#hasReopened) await this.#scan();
+  }
+
+  async #scan(): Promise<void> {
+    const { metadataStore } = this.parts;
+    const { directory = ROOT_INO, below } = this.run;
     const first = await this.#plan(directory === ROOT_INO ? this.#allBlobs() : this.#blobsInScope());
     if (first >= below) return;
     const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
@@ -110,7 +117,8 @@ export class Pass {
       if (location === undefined) continue;
       const obstacle = await this.#obstacleOf(location);
       if (obstacle === undefined) [first, bytes] = [Math.min(first, blob), bytes + contentBytesOf(location)];
-      else this.#leave(location, obstacle);
+      // The first scan has counted what the second one must leave.
+      else if (!this.#hasReopened) this.#leave(location, obstacle);
     }
     this.run.onPlanned(bytes);
     return first;
@@ -154,7 +162,8 @@ export class Pass {
     const isWorthIt = (copies: readonly Copy[]): boolean => bytesOfSpans(copies) >= bytes * DEDUP_SHARE_MIN;
     // A blob that another partition has borrowed would keep its space.
     const isLent = parts.metadataStore.features.has('loans') && (await borrowersOf(parts.metadataStore.index, blob)).length > 0;
-    const proposed = await this.#matcher.propose(hashed, (copy) => waiting.keeps(copy));
+    const found = await this.#matcher.propose(hashed, (copy) => waiting.keeps(copy));
+    const proposed = await this.#preferCompressed(location, found, waiting);
     const duplicates = isLent || !isWorthIt(proposed) ? proposed : await this.#matcher.confirm(hashed, proposed);
     const chunks = unmatched(hashed.chunks, duplicates);
     if (isLent || !isWorthIt(duplicates)) return table.record(blob, isFinished ? FINISHED : run.number, chunks);
@@ -177,6 +186,23 @@ export class Pass {
       this.#replacements.delete(storageClass);
       await waiting.apply();
     }
+  }
+
+  /**
+   * Drops the uncompressed originals if they take more space than the whole examined blob. That blob becomes the original instead, and the
+   * others are examined again.
+   */
+  async #preferCompressed({ bytes }: Location, proposed: Copy[], waiting: Replacements): Promise<Copy[]> {
+    if (bytesOfSpans(proposed) <= bytes) return proposed;
+    const plain = new Set<BlobId>();
+    for (const blob of new Set(proposed.map((copy) => copy.blob))) {
+      const location = waiting.has(blob) ? undefined : await locationOf(this.parts.metadataStore, blob);
+      if (location !== undefined && location.bytes >= contentBytesOf(location)) plain.add(blob);
+    }
+    if (bytesOfSpans(proposed.filter(({ blob }) => plain.has(blob))) <= bytes) return proposed;
+    for (const blob of plain) await this.table.reopen(blob);
+    this.#hasReopened = true;
+    return proposed.filter(({ blob }) => !plain.has(blob));
   }
 
   /** Says why a new blob cannot be stored. On a full pool, the space of the blobs that were replaced so far is freed first. */

@@ -54,6 +54,10 @@ export class Replacements {
     return this.bytes === 0 || this.bytes >= bytesMax || this.#extents >= PACK_EXTENTS_MAX || this.#oldBytes >= DEDUP_WAITING_BYTES_MAX;
   }
 
+  has(blob: BlobId): boolean {
+    return this.#waiting.has(blob);
+  }
+
   /** Returns true if the blob is about to gain extents. */
   refersTo(blob: BlobId): boolean {
     return this.#originals.has(blob);

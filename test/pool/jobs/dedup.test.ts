@@ -63,6 +63,20 @@ t.test('a throttled run resumes after a restart, and waits for two missing disks
   t.ok(data.equals(await readFile(pool, 'c')));
 });
 
+t.test('a compressed copy replaces an older one that is not compressed', async (t) => {
+  const pool = await (await PoolRig.create(t)).open();
+  const text = Buffer.from(data.toString('hex'));
+  await writeFile(pool, 'plain', text);
+  await pool.changeSettings({ compressionLevel: 3 });
+  await writeFile(pool, 'compressed', text);
+  for (const dryRun of [true, false]) {
+    await pool.jobs.start('dedup', { dryRun });
+    t.match(await outcome(pool), { state: 'done', result: { freedBytes: text.length, leftBytes: 0 } });
+  }
+  t.match(await run(pool), { result: { readBytes: 0 } });
+  t.ok(text.equals(await readFile(pool, 'plain')));
+});
+
 t.test('the setting starts a run for new data, in idle time or after an hour', async (t) => {
   const pool = await memory.openPool(t);
   const { index, namespace } = pool;
