@@ -22,8 +22,13 @@ export class PoolDedup {
   }
 
   /** Only one pass may run at a time. */
-  pass(run: DedupRun): Promise<void> {
-    return new Pass(this.parts, this.#table, run).all();
+  async pass(run: DedupRun): Promise<void> {
+    const { totals } = run;
+    await new Pass(this.parts, this.#table, run).all();
+    if (totals.leftBytes.full === 0 || totals.freedBytes <= 0) return;
+    // The freed space may suffice for the blobs that found no room. A new number makes all that was left due again.
+    Object.assign(totals.leftBytes, { unhealthy: 0, full: 0, changing: 0 });
+    await new Pass(this.parts, this.#table, { ...run, number: this.parts.metadataStore.index.headPosition + 1 }).all();
   }
 
   /** Returns the last count, or undefined if the pool was never deduplicated. */

@@ -84,6 +84,15 @@ t.test('a full pool frees whole duplicates, and leaves what must be written agai
   t.ok(partly.equals(await contentOf(pool.namespace, b)));
 });
 
+t.test('a run returns to what it has left for lack of room, once it has freed some', async (t) => {
+  const { pool } = await withDuplicate(t, partly.subarray(BLOB));
+  for (const name of 'cd') await writeFile(pool.namespace, ROOT, name, data);
+  pool.storage.capacityBytes = pool.storage.usedBytes;
+  pool.namespace.space.reclaimer = async () => pool.storage.usedBytes > (await storedBytes(pool));
+  await pool.namespace.space.refresh(true);
+  t.match(await dedup(pool), { freedBytes: 2 * BLOB + 3 * CHUNK, leftBytes: NONE_LEFT });
+});
+
 t.test('unique data is not written again with fewer shards', async (t) => {
   const { pool, b } = await withDuplicate(t, partly);
   pool.storage.missing = [4, 5];
