@@ -1,10 +1,11 @@
-/** Tests that intact data stays readable when a blob has lost more than its code can rebuild. */
+/** Tests that intact data stays readable, and that jobs end, when a blob has lost more than its code can rebuild. */
 import t from 'tap';
-import { open, readdir } from 'node:fs/promises';
+import { open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { pattern } from '../namespace/fixture.js';
+import { until } from '../support/pool.js';
 import { caller, PoolRig, writeFile } from './pool-rig.js';
 
 /** Flips the first byte of where `needle` lies in a disk's segments. */
@@ -80,4 +81,17 @@ t.test('a large file, read page by page where it fails, as the kernel does', asy
   t.ok(lost.length > 0 && lost.length <= 4, `one frame: ${lost.join(', ')}`);
   await pool.namespace.release(ino, handle);
   await rig.close(pool);
+});
+
+t.test('a scrub ends although heal keeps missing the same segment files', async (t) => {
+  const rig = await PoolRig.create(t);
+  const first = await rig.open();
+  await writeFile(first, 'lost', pattern(300_000, 1));
+  await rig.close(first);
+  for (const segments of rig.disks(3).map((disk) => join(disk, 'segments')))
+    for (const name of await readdir(segments)) await rm(join(segments, name));
+  const { jobs } = await rig.open();
+  await jobs.start('scrub');
+  await until('the scrub ends', async () => !jobs.isActive('scrub'), 60_000);
+  t.match(jobs.status('scrub'), { state: 'failed', message: /could not be repaired/ });
 });

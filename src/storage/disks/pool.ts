@@ -95,6 +95,8 @@ export class Pool {
   readonly #declared = new Map<DiskNumber, Promise<void>>();
   /** When reads of each disk failed lately. */
   readonly #sectors = new Map<DiskNumber, number[]>();
+  /** The segments that were reported as missing, by the object of their disk. */
+  readonly #goneSegments = new WeakMap<object, Set<SegmentId>>();
   #segments = 0;
 
   constructor(options: StorageOptions) {
@@ -283,13 +285,20 @@ export class Pool {
   /**
    * Counts a failed I/O call, and takes the disk offline if a healthy disk would not have failed in this way.
    * @param disk the object on which the call was made; the error is not counted if the disk has a new object by now
+   * @param segment the one that was read
    */
-  ioFailed(number: DiskNumber, disk: unknown, kind: 'read' | 'write' | 'sync', thrown: unknown): OperatingError {
+  ioFailed(
+    number: DiskNumber,
+    disk: object | undefined,
+    kind: 'read' | 'write' | 'sync',
+    thrown: unknown,
+    segment?: SegmentId,
+  ): OperatingError {
     const error = asOperatingError(thrown, { disk: String(number) });
     const { diskSet, log } = this.options;
     if (disk === undefined || diskSet.disk(number) !== disk) return error;
     log('warn', `${kind} on disk ${number} failed: ${error.message}`, { disk: number, code: error.code });
-    if (error.code === 'ENOENT') this.options.onFileGone();
+    if (error.code === 'ENOENT') this.#fileGone(disk, segment);
     if (isFull(error)) {
       // After a sync failed with ENOSPC the disk may have room again. Rewriting the records finds out, possibly by allocating on this disk.
       if (kind !== 'sync') this.space.setFull(number);
@@ -298,6 +307,16 @@ export class Pool {
     else if (kind === 'read' && error.code === 'EIO' && !this.#tooManySectors(number)) return error;
     else diskSet.reportFailure(number, error);
     return error;
+  }
+
+  /** A report starts a heal, which reads the segment again. If that were reported too, heals would follow each other for ever. */
+  #fileGone(disk: object, segment: SegmentId | undefined): void {
+    if (segment !== undefined) {
+      const gone = this.#goneSegments.get(disk) ?? new Set();
+      if (gone.has(segment)) return;
+      this.#goneSegments.set(disk, gone.add(segment));
+    }
+    this.options.onFileGone();
   }
 
   /** Counts a read that failed with EIO. One is a bad sector, whose data heal rebuilds; many in a short time mean a bad disk. */

@@ -371,7 +371,7 @@ export class Reader {
         continue;
       }
       const failed = (error: unknown): void => {
-        const { code } = this.#pool.ioFailed(disk, object, 'read', error);
+        const { code } = this.#pool.ioFailed(disk, object, 'read', error, segment);
         if (findings === 'quiet' || this.#pool.options.diskSet.disk(disk) !== object) return;
         // A segment that is gone: what it held is not there.
         this.#report(location, shard, code === 'ENOENT' ? 'ENODATA' : code);
@@ -433,7 +433,7 @@ export class Reader {
       const { diskSet } = this.#pool.options;
       // A failure on a disk that has gone offline is no evidence about the record.
       if (diskSet.disk(found.disk) !== found.held.file.disk) continue;
-      this.#pool.ioFailed(found.disk, found.held.file.disk, 'read', error);
+      this.#pool.ioFailed(found.disk, found.held.file.disk, 'read', error, location.shards[shard]?.segment);
       this.#report(location, shard, error.code);
     }
   }
