@@ -58,11 +58,11 @@ export class Pass {
     if (first >= below) return;
     const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
     let batch = new BlobUsers(metadataStore);
-    for await (const users of this.#extents())
+    for await (const users of this.#extents(first))
       for (const user of users) {
         const { blob } = user.extent;
         if (!batch.has(blob)) {
-          if (blob < first || skipped.has(blob) || !(await this.#scope.includes(user.ino))) continue;
+          if (skipped.has(blob) || !(await this.#scope.includes(user.ino))) continue;
           const location = await this.#due(blob);
           if (location === undefined || (await this.#obstacleOf(location)) !== undefined) {
             skipped.set(blob, true);
@@ -78,12 +78,12 @@ export class Pass {
     await this.#examineAll(batch);
   }
 
-  /** Yields pages of the extents whose blobs are older than the run. */
-  async *#extents(): AsyncGenerator<BlobUser[]> {
+  /** Yields pages of the extents whose blobs are older than the run, and not older than `first`. */
+  async *#extents(first: BlobId = 0): AsyncGenerator<BlobUser[]> {
     const { metadataStore } = this.parts;
     const { below, pause } = this.run;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause }))
-      yield rows.flatMap((row) => blobUserOf(metadataStore, row) ?? []).filter(({ extent }) => extent.blob < below);
+      yield rows.flatMap((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below) ?? []);
   }
 
   async *#allBlobs(): AsyncGenerator<BlobId> {

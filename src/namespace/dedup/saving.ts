@@ -7,7 +7,7 @@ import { contentBytesOf } from '../../base/data/location.js';
 import { pages } from '../../index/kv/pages.js';
 import { referencesKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { CONVERT_SCAN_ROWS, DEDUP_COUNTED_BLOBS_MAX } from '../limits.js';
-import { blobUserOf, locationOf, referencesTo } from '../packing/blob-users.js';
+import { blobExtentOf, locationOf, referencesTo } from '../packing/blob-users.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
 interface Counted {
@@ -35,7 +35,7 @@ export async function countSavedBytes(metadataStore: MetadataStore, pause: () =>
     }
   };
   for await (const rows of pages(index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause })) {
-    for (const { blob, bytes } of rows.flatMap((row) => blobUserOf(metadataStore, row)?.extent ?? [])) {
+    for (const { blob, bytes } of rows.flatMap((row) => blobExtentOf(metadataStore, row) ?? [])) {
       if (!counted.has(blob) && (await index.get(referencesKey(blob))) === undefined) continue;
       const seen = counted.get(blob) ?? { references: await referencesTo(metadataStore, blob), extents: 0, bytes: 0 };
       counted.set(blob, seen);

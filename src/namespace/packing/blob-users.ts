@@ -21,15 +21,21 @@ export interface BlobUser extends Row {
 }
 
 /** Returns undefined for an inline extent and for a damaged row. */
-export function blobUserOf(metadataStore: MetadataStore, row: Row): BlobUser | undefined {
+export function blobExtentOf(metadataStore: MetadataStore, row: Row): BlobUser['extent'] | undefined {
   try {
     const extent = extentOfRow(row);
-    if (extent.kind !== 'blob') return undefined;
-    // A view would keep the whole page in memory, which may hold much inline data.
-    return { key: Buffer.from(row.key), value: Buffer.from(row.value), ino: parseExtentKey(row.key).ino, extent };
+    return extent.kind === 'blob' ? extent : undefined;
   } catch (error) {
     return metadataStore.skipDamaged('an extent', error);
   }
+}
+
+/** Also returns undefined if the blob is not wanted. */
+export function blobUserOf(metadataStore: MetadataStore, row: Row, isWanted?: (blob: BlobId) => boolean): BlobUser | undefined {
+  const extent = blobExtentOf(metadataStore, row);
+  if (extent === undefined || isWanted?.(extent.blob) === false) return undefined;
+  // A view would keep the whole page in memory, which may hold much inline data.
+  return { key: Buffer.from(row.key), value: Buffer.from(row.value), ino: parseExtentKey(row.key).ino, extent };
 }
 
 /** Returns undefined if the blob has no row, or a damaged one. */
@@ -115,7 +121,7 @@ export class BlobUsers {
     for (let range = ranges.shift(); range !== undefined && this.#missing > 0; range = ranges.shift()) {
       const rows = await metadataStore.index.scan(range);
       for (const row of rows) {
-        const user = blobUserOf(metadataStore, row);
+        const user = blobUserOf(metadataStore, row, (blob) => this.has(blob));
         if (user !== undefined) this.#found(user);
       }
       const last = rows[CONVERT_SCAN_ROWS - 1];
