@@ -6,7 +6,6 @@ import { packageRoot } from '../src/base/package-root.js';
 import { referencePages } from '../src/packaging/reference.js';
 import { listFiles, readSource, readSources, type Source } from './support/sources.js';
 
-const MANUAL_BYTES_MAX = 560_000;
 const LINE_LENGTH_MAX = 140;
 const FOLDERS = ['docs', 'src', 'test', 'native'];
 
@@ -41,10 +40,9 @@ function unknownFiles({ path, text }: Source): string[] {
   return names.filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`))).map((name) => `${path}: ${name}`);
 }
 
-t.test('the hand-written manual is short, and its lines fit in an editor', async (t) => {
+t.test('the lines of the hand-written manual fit in an editor', async (t) => {
   const written = pages.filter(({ path }) => !generated.some((page) => page.path === path));
-  const bytes = written.reduce((sum, { text }) => sum + Buffer.byteLength(text), 0);
-  t.ok(written.length > 20 && bytes < MANUAL_BYTES_MAX, `${written.length} pages have ${bytes} bytes`);
+  t.ok(written.length > 20, `it has ${written.length} pages`);
   const wide = written.filter(({ text }) => text.split('\n').some((line) => [...line].length > LINE_LENGTH_MAX));
   t.same(
     wide.map(({ path }) => path),

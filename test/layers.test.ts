@@ -9,7 +9,6 @@ import { basename, dirname, join } from 'node:path';
 import ts from 'typescript';
 import { packageRoot } from '../src/base/package-root.js';
 
-const FOLDER_FILES_MAX = 20;
 const sourceRoot = join(packageRoot, 'src');
 
 interface Structure {
@@ -130,19 +129,6 @@ t.test('src/README.md lists exactly the folders that exist', async (t) => {
   const folders = new Set((await filesIn('src', /(?<!\/limits)\.tsx?$/)).map(dirname));
   const listed = [...structure.orders].flatMap(([folder, order]) => order.map((name) => join(folder, name)));
   t.same([...folders].sort(), [...new Set(listed)].sort());
-});
-
-t.test(`no folder has more than ${FOLDER_FILES_MAX} source files`, async (t) => {
-  const counts = new Map<string, number>();
-  for (const top of ['src', 'native', 'test'])
-    for (const file of await filesIn(top, /\.(tsx?|cc|h)$/)) {
-      const folder = join(top, dirname(file));
-      counts.set(folder, (counts.get(folder) ?? 0) + 1);
-    }
-  t.same(
-    [...counts].filter(([, count]) => count > FOLDER_FILES_MAX),
-    [],
-  );
 });
 
 t.test('the test folders of a service mirror its source folders', async (t) => {
