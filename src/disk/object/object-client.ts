@@ -5,6 +5,10 @@ export interface ListedObject {
   /** Relative to the store's prefix, like every key here. */
   readonly key: string;
   readonly bytes: number;
+  /** When the object was last written, by the store's clock, if the store says. */
+  readonly modifiedMs?: number | undefined;
+  /** The store has moved the object to a class from which it cannot be read at once. */
+  readonly isArchived?: boolean | undefined;
 }
 
 export interface ListOptions {

@@ -1,30 +1,16 @@
 /** Restores a point in time of a target into a directory, which is writable afterwards. An interrupted restore continues when it is repeated. */
 import { isErrno, refuse } from '../../base/errors.js';
-import { formatMoment } from '../../base/values/moment.js';
 import { pump } from '../../replication/pump.js';
-import type { PointReport, ReceiveResult } from './results.js';
+import { choosePoint, type PointChoice } from './choose-point.js';
+import type { ReceiveResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Target } from './target.js';
 
-export interface RestoreOptions {
+export interface RestoreOptions extends PointChoice {
   readonly into: readonly string[];
   /** A directory or a file within the point's tree. */
   readonly path: readonly string[];
-  /** The newest point that is not later is restored. */
-  readonly at?: number | undefined;
-  readonly point?: string | undefined;
   readonly accounts: boolean;
-}
-
-function choose(points: readonly PointReport[], { at = Infinity, point }: RestoreOptions): PointReport {
-  const hint = '"ostraka backup list --from ADDRESS" shows the points.';
-  const [oldest = refuse('ENOENT', 'the backup has no point in time', 'Check the address.')] = points;
-  if (point !== undefined)
-    return points.find((each) => each.point === point) ?? refuse('ENOENT', `the backup has no point "${point}"`, hint);
-  return (
-    points.findLast((each) => each.at <= at) ??
-    refuse('ENOENT', `the backup has no point before ${formatMoment(at * 1000)}: its oldest is of ${formatMoment(oldest.at * 1000)}`, hint)
-  );
 }
 
 export async function restore(site: Site, target: Target, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
@@ -33,7 +19,7 @@ export async function restore(site: Site, target: Target, options: RestoreOption
   const { holds, receipt } = (await site.replicas.at(into)) ?? {};
   if (holds !== undefined && receipt?.promotes !== true)
     refuse('ENOTEMPTY', `${shown(options.into)} is a replica`, 'Restore into a new directory.');
-  const point = choose(await target.points(), options);
+  const point = await choosePoint(target, options);
   const download = await target.download(point, options.path, options.accounts);
   const { transfer } = download.outgoing;
   if (transfer.base !== undefined) refuse('EPROTO', 'the target offers only changes, and not the whole tree');

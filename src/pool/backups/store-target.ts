@@ -42,8 +42,8 @@ export class StoreTarget implements Target {
     return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.store.interrupted() };
   }
 
-  async incoming({ transfer, accounts }: Delivery): Promise<Incoming<Delivered>> {
-    const incoming = await this.store.incoming(transfer, { accounts });
+  async incoming({ transfer, accounts, definitions }: Delivery): Promise<Incoming<Delivered>> {
+    const incoming = await this.store.incoming(transfer, { accounts, definitions });
     return {
       position: incoming.position,
       copiesData: incoming.copiesData,
@@ -74,7 +74,8 @@ export class StoreTarget implements Target {
     const found =
       (await this.store.points()).find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
     const accounts = withAccounts ? await this.store.accounts(found) : undefined;
-    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts };
+    const definitions = await this.store.definitions(found);
+    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions };
   }
 
   async check({ latest, quick }: { readonly latest: boolean; readonly quick: boolean }): ReturnType<Target['check']> {

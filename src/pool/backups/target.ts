@@ -16,6 +16,8 @@ export interface TargetOptions extends Work {
 export interface Delivery {
   readonly transfer: Transfer;
   readonly accounts: Buffer | undefined;
+  /** What the pool defines outside the tree's rows, such as quotas and classes. */
+  readonly definitions?: Buffer | undefined;
   /** The directory was promoted after it received the base, so the target may become its replica. */
   readonly isReturn: boolean;
   readonly force: boolean;
@@ -34,6 +36,8 @@ export interface Download {
   readonly outgoing: Outgoing;
   /** Call it after the changes have ended. */
   accounts(): Promise<Buffer | undefined>;
+  /** Those of the `Delivery`. A point of an earlier release has none. */
+  readonly definitions?: Buffer | undefined;
 }
 
 /** Calls must not overlap. */

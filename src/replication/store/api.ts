@@ -58,6 +58,8 @@ export interface Point {
 export interface IncomingOptions {
   /** Users, keys and policies, in any encoding. They are sealed like the files. */
   readonly accounts?: Buffer | undefined;
+  /** Quotas, classes and the like, in any encoding. */
+  readonly definitions?: Buffer | undefined;
 }
 
 export interface Expired {
@@ -113,6 +115,7 @@ export interface BackupStore {
    */
   outgoing(point: Point, path?: readonly string[]): Promise<Outgoing>;
   accounts(point: Point): Promise<Buffer | undefined>;
+  definitions(point: Point): Promise<Buffer | undefined>;
   /**
    * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every transfer, also with no
    * points. With `isThorough`, it frees whatever it can.

@@ -299,11 +299,13 @@ class StoreIncoming implements Incoming<Point> {
 
   async #finish(onProgress?: (fraction: number) => void): Promise<Point> {
     if (this.#top === 0) this.#refuse('the tree has no top');
-    const { accounts } = this.options;
+    const { accounts, definitions } = this.options;
     const { checkpoint, record } = this.begun;
     this.#endPiece();
     this.#node = ACCOUNTS;
     this.#edits.cleared.set(rowKey(ACCOUNTS, ROW.attributes), rowKey(ACCOUNTS, ROW.end));
+    for (let at = 0; at < (definitions?.length ?? 0); at += limits.TREE_NODE_BYTES)
+      this.#edits.set(rows.definitionsKey(at), definitions?.toString('latin1', at, at + limits.TREE_NODE_BYTES));
     if (accounts !== undefined && accounts.length > 0)
       this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#data.append(accounts) });
     await inParallel([() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))], 2, (step) => step());

@@ -9,7 +9,7 @@ import { completeHeader, readHeader, writeHeader } from './header.js';
 import { beginIncoming } from './incoming.js';
 import type { Manifest } from './log.js';
 import { Objects } from './packs/objects.js';
-import { openOutgoing, readAccounts } from './outgoing.js';
+import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
 import { pointOf, StoreParts } from './parts.js';
 import { Sealer } from './packs/sealer.js';
 
@@ -68,6 +68,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader): BackupStore {
     },
     outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
+    definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
     check: (options = {}) => new Check(newParts(), header, options).run().catch(rethrow),
     close: () => objects.close(),

@@ -46,6 +46,13 @@ export async function readAccounts(store: StoreParts, { tree, hasAccounts }: Man
   return Buffer.concat(pieces);
 }
 
+export async function readDefinitions(store: StoreParts, { tree }: Manifest): Promise<Buffer | undefined> {
+  const pieces: Buffer[] = [];
+  for await (const [, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.xattr), rowKey(ACCOUNTS, ROW.xattr + 1)))
+    pieces.push(Buffer.from(value, 'latin1'));
+  return pieces.length === 0 ? undefined : Buffer.concat(pieces);
+}
+
 class StoreOutgoing implements Outgoing {
   constructor(
     private readonly store: StoreParts,

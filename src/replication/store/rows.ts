@@ -8,7 +8,7 @@ import { type Extent, getExtent, putExtent } from './packs/pack-format.js';
 
 /** The rows before `name` belong to the node itself, and are replaced with it. */
 export const ROW = { attributes: 0, linked: 1, xattr: 2, content: 3, bucket: 4, name: 5, version: 6, end: 7 } as const;
-/** The content of this node is the accounts. It has no other rows. */
+/** The content of this node is the accounts, and its extended attributes are the pieces of the definitions. */
 export const ACCOUNTS: NodeId = 0;
 const NUMBER_BYTES = 7;
 const KEY_HEAD_BYTES = NUMBER_BYTES + 1;
@@ -102,6 +102,8 @@ export function slicePiece({ offset, bytes, extent }: Piece, from: number, to: n
     extent: extent && { pack: extent.pack, offset: extent.offset + start - offset, bytes: end - start },
   };
 }
+
+export const definitionsKey = (offset: number): string => rowKey(ACCOUNTS, ROW.xattr, numberText(offset));
 
 export const nameKey = (parent: NodeId, name: string): string => rowKey(parent, ROW.name, name);
 

@@ -1,25 +1,18 @@
-/** `ostraka backup`: runs, checks, restores and removes backups, and promotes replicas. */
+/** `ostraka backup`: runs, checks and removes backups, and promotes replicas. */
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
-import { parsePast } from '../../../base/values/moment.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { normaliseTarget } from '../../../pool/backups/open-target.js';
-import { isSshAddress } from '../../../replication/ssh/address.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
-import { formatTime, nowMs, present } from '../../shared/values.js';
+import { formatTime, present } from '../../shared/values.js';
 import { add } from './add.js';
 import { list } from './list.js';
-import { existingPath, KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock } from './places.js';
+import { existingPath } from './places.js';
+import { restore } from './restore.js';
 import { serve } from './streams.js';
 import { outcomeOf, progressBar } from './transfers.js';
 
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
-
-function parseAt(text: string): number | undefined {
-  if (/^\s*(latest|newest|last)\s*$/i.test(text)) return undefined;
-  return Math.max(0, Math.floor(parsePast(/^\s*yesterday\s*$/i.test(text) ? '1d' : text, nowMs()) / 1000));
-}
 
 const run = remoteCommand('run', 'run a backup now', {
   takes: { ...BACKUP, '--force': "over ssh, replace the other directory's own files or changes; a snapshot there keeps them" },
@@ -66,47 +59,6 @@ sends everything again.`,
   output.lines([...problems, `Backup "${name}" ${verdict}. The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.`]);
   output.result({ pool, name, ...checked });
   if (problems.length > 0) process.exitCode = exitCodes.found.code;
-});
-
-const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
-  takes: {
-    '<POOL>': 'the pool that gets the files',
-    '--from <ADDRESS>': { about: 'an ssh:// or s3:// address, or the name of a backup of this pool', required: true },
-    '--into <DIR>': { about: 'a new or empty directory', required: true },
-    '--at <TIME>': { about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"', parse: parseAt },
-    '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
-    '--path <PATH>': 'only this directory or file, from the top of what was copied',
-    ...KEY_FILE,
-    ...LIMIT,
-    '--accounts': 'also restore the S3 users, keys and policies',
-  },
-  help: `
-The default is the newest point. A date without a time means its start. A single
-file is restored as DIR/NAME. The files appear together at the end, and are
-writable. If the command is interrupted, run it again to continue.`,
-  examples: [
-    'photos --from s3://backups/nas --into /',
-    'photos --from vault --into old --at "2 days ago"',
-    'photos --from vault --into old --path 2024/a.jpg',
-  ],
-}).action(async (session, { from, at, point, path = '/', backupKeyFile: file, limit, accounts = false, ...given }) => {
-  const { output, pool } = session;
-  const address = /[:/]/.test(from) ? normaliseTarget(from) : undefined;
-  if (address !== undefined && isSshAddress(address)) refuseKey(file);
-  const { received } = await session.open(async (client) => {
-    const request = { verb: 'backup-restore', into: await newPath(session, client, given.into), path, at, point, limit, accounts } as const;
-    if (address === undefined || isSshAddress(address)) await client.request({ ...request, ...(address ? { address } : { name: from }) });
-    else {
-      const credentials = ownCredentials(session, address);
-      const { header } = await client.request({ verb: 'backup-header', address, credentials });
-      await client.request({ ...request, address, credentials, key: await unlock(session, header, file) });
-    }
-    return outcomeOf(client, progressBar(output));
-  });
-  const result = must(received, 'it has restored');
-  output.warnings(result.notes);
-  output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}. Snapshot "${result.snapshot}" keeps it too.`);
-  output.result({ pool, ...result });
 });
 
 const remove = remoteCommand('remove', 'stop making a backup, and keep what its target has', {

@@ -1,0 +1,43 @@
+/** The fields that the requests about backups share. */
+import * as v from 'valibot';
+import { about, flag, integer, text } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import { credentialsSchema } from '../../pool/backups/definitions.js';
+import { isValidTarget } from '../../pool/backups/open-target.js';
+import { storeKeySchema } from '../../replication/store/api.js';
+import { RATE_LIMIT_MIN } from '../limits.js';
+import { type TransferPage, transferPageSchema } from './transfer-task.js';
+
+/** The audit log records an address, so one that may contain a secret must not get that far. */
+export const address = about(
+  'ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL',
+  v.pipe(text, v.check(isValidTarget, 'the address is not valid')),
+);
+export const credentials = about(
+  "The keys for a store. Without them, the daemon uses AWS's credentials file.",
+  v.optional(credentialsSchema),
+);
+export const key = about(
+  'What opens a store. The command derives it from the header and the key of the backup.',
+  v.optional(storeKeySchema),
+);
+export const limit = about('In bytes for each second.', v.optional(integer(RATE_LIMIT_MIN)));
+export const path = about('A path from the root of the pool.', v.pipe(text, v.maxLength(4096)));
+export const off = v.optional(flag, false);
+
+export const transfer = {
+  answer: transferPageSchema,
+  steps: {
+    verb: 'backup-more',
+    next: ({ done }: TransferPage) => (done ? undefined : {}),
+    join: (_: TransferPage, page: TransferPage) => page,
+  },
+};
+
+/** @throws OperatingError EINVAL */
+export function namesOf(given: string): string[] {
+  // An unset variable must not stand for the whole pool.
+  if (given === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
+  const names = given.split('/').filter((name) => name !== '' && name !== '.');
+  return names.includes('..') ? refuse('EINVAL', `${given} contains ".."`, 'Give the path from the top.') : names;
+}

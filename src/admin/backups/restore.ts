@@ -1,0 +1,39 @@
+/** The operation that restores a backup. */
+import * as v from 'valibot';
+import { about, integer, text } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import { normaliseTarget } from '../../pool/backups/open-target.js';
+import { operation } from '../api/operation.js';
+import { SECONDS_MAX } from '../limits.js';
+import { TransferTask } from './transfer-task.js';
+import { address, credentials, key, limit, namesOf, off, path, transfer } from './fields.js';
+
+export const restoreOperations = [
+  operation({
+    name: 'backup-restore',
+    summary: 'Restore a point in time into a new directory',
+    access: 'named',
+    changes: true,
+    request: {
+      name: about('A backup of this pool, in place of `address`, `key` and `credentials`.', v.optional(text)),
+      ...{ address: v.optional(address), key, credentials, limit, into: path, accounts: off },
+      path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
+      at: about('Seconds since 1970. The default is the newest point.', v.optional(integer(0, SECONDS_MAX))),
+      point: about('A point as `backup-points` names it.', v.optional(text)),
+    },
+    ...transfer,
+    audit: { fields: ['name', 'address', 'into', 'path', 'at', 'point', 'accounts'], answer: ['outcome'] },
+    async run(host, request, { connection }) {
+      const { backups } = host;
+      const { name, address: from } = request;
+      if ((name === undefined) === (from === undefined)) refuse('EINVAL', 'the request needs either "name" or "address"');
+      const access =
+        name === undefined ? { ...request, address: normaliseTarget(from ?? '') } : (await backups.definitions.get(name)).target;
+      const options = { ...request, into: namesOf(request.into), path: namesOf(request.path) };
+      const { restore } = await import('../../pool/backups/restore.js');
+      return TransferTask.begin(host, connection, async (work) => ({
+        received: await backups.withTarget(access, request.limit, work, (target) => restore(backups.site, target, options, work)),
+      }));
+    },
+  }),
+];
