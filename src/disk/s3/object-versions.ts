@@ -16,6 +16,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { BucketPlace } from './bucket-settings.js';
 import { isTransient, statusOf } from './failures.js';
 import { KEYS_PER_REQUEST_MAX } from './limits.js';
+import { listedObject, withRestoreStatus } from './listed.js';
 import type { Requests } from './requests.js';
 import type { ListedVersion, Protection, RetentionMode, VersionCursor, VersionPage, Versions } from './versioned-client.js';
 
@@ -58,13 +59,15 @@ export class ObjectVersions implements Versions {
   async list(prefix: string, from?: VersionCursor): Promise<VersionPage> {
     const { address, bucket: Bucket, prefix: own } = this.place;
     const input = { Bucket, Prefix: own + prefix, KeyMarker: from?.key, VersionIdMarker: from?.version, MaxKeys: KEYS_PER_REQUEST_MAX };
-    const page = await this.requests.run(({ signal }) => this.sdk.send(new ListObjectVersionsCommand(input), { abortSignal: signal }));
+    const page = await withRestoreStatus((more) =>
+      this.requests.run(({ signal }) => this.sdk.send(new ListObjectVersionsCommand({ ...input, ...more }), { abortSignal: signal })),
+    );
     const [key = '', version] = [page.NextKeyMarker, page.NextVersionIdMarker === '' ? undefined : page.NextVersionIdMarker];
     if (page.IsTruncated === undefined || (page.IsTruncated && (key === '' || (key === from?.key && version === from.version))))
       throw new OperatingError('EIO', 'the store did not answer with a valid listing of versions', { disk: address });
     const listed = (all: readonly ObjectVersion[] | undefined, isMarker: boolean): ListedVersion[] =>
-      (all ?? []).flatMap(({ Key = '', Size = 0, VersionId = 'null' }) =>
-        Key.startsWith(input.Prefix) ? { key: Key.slice(own.length), bytes: Size, version: VersionId, isMarker } : [],
+      (all ?? []).flatMap(({ Key = '', VersionId = 'null', ...entry }) =>
+        Key.startsWith(input.Prefix) ? { ...listedObject(Key.slice(own.length), entry), version: VersionId, isMarker } : [],
       );
     const versions = [...listed(page.Versions, false), ...listed(page.DeleteMarkers, true)];
     versions.sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));

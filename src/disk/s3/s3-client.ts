@@ -19,6 +19,7 @@ import {
   KEYS_PER_REQUEST_MAX,
   SMALL_CONNECTIONS_MAX,
 } from './limits.js';
+import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
 import { Requests, type Attempt } from './requests.js';
@@ -226,7 +227,9 @@ export class S3ObjectClient implements VersionedClient {
       ContinuationToken: token,
       MaxKeys: Math.min(limit, KEYS_PER_REQUEST_MAX),
     };
-    const page = await this.#requests.run(({ signal }) => this.#sdk.send(new ListObjectsV2Command(input), { abortSignal: signal }));
+    const page = await withRestoreStatus((more) =>
+      this.#requests.run(({ signal }) => this.#sdk.send(new ListObjectsV2Command({ ...input, ...more }), { abortSignal: signal })),
+    );
     const next = page.IsTruncated === true ? page.NextContinuationToken : undefined;
     // A web page or a partial listing must not pass for the whole content of a disk.
     if (page.IsTruncated === undefined || (page.IsTruncated && (next === undefined || next === '' || next === token)))
@@ -238,7 +241,7 @@ export class S3ObjectClient implements VersionedClient {
       // Consoles show a folder by means of an empty object whose key is the prefix itself.
       key?.startsWith(input.Prefix) === true && key !== this.#prefix ? [key.slice(this.#prefix.length)] : [];
     return {
-      objects: (page.Contents ?? []).flatMap(({ Key, Size = 0 }) => relative(Key).map((key) => ({ key, bytes: Size }))),
+      objects: (page.Contents ?? []).flatMap((entry) => relative(entry.Key).map((key) => listedObject(key, entry))),
       prefixes: (page.CommonPrefixes ?? []).flatMap(({ Prefix }) => relative(Prefix)),
       next,
     };

@@ -43,7 +43,17 @@ export interface Versions {
   retain(key: string, version: string, mode: RetentionMode, untilSeconds: number): Promise<void>;
 }
 
+/** Something outside a backup's objects that can destroy them, or make them unreadable. */
+export interface Risk {
+  /** False if it could not be examined, or does harm only if something else happens too. */
+  readonly isCertain: boolean;
+  /** Whole sentences, with the remedy. */
+  readonly message: string;
+}
+
 export interface VersionedClient extends ObjectClient {
+  /** Examines the settings of the bucket. */
+  risks?(): Promise<readonly Risk[]>;
   readonly versions: Versions;
   create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void>;
   read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal, version?: string): Promise<Buffer>;

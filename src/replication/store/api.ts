@@ -11,6 +11,7 @@ import { KEY_SLOTS_MAX, keySlotSchema, macSchema } from '../../base/crypto/key-s
 import { type Infer, integer, text, uuid } from '../../base/data/schemas.js';
 import type { Uuid } from '../../base/data/ids.js';
 import type { StoreCredentials } from '../../disk/s3/credentials.js';
+import type { Risk } from '../../disk/s3/versioned-client.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
 import type { Incoming, Outgoing } from '../../namespace/api/replicas.js';
 import type { ObjectOptions } from './packs/objects.js';
@@ -27,8 +28,13 @@ export const storeHeaderSchema = v.object({
 export type StoreHeader = Infer<typeof storeHeaderSchema>;
 
 /** What opens a store. `master` is secret, and is absent if the store is not encrypted. */
-export const storeKeySchema = v.object({ store: uuid, master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))) });
-export type StoreKey = v.InferOutput<typeof storeKeySchema>;
+export const storeKeySchema = v.object({
+  store: uuid,
+  master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))),
+  /** The header as a pool has last set it, from which it replaces the store's copies. */
+  header: v.optional(storeHeaderSchema),
+});
+export type StoreKey = Infer<typeof storeKeySchema>;
 
 export interface StoreOptions extends ObjectOptions {
   readonly clock: Clock;
@@ -122,6 +128,8 @@ export interface BackupStore {
    */
   expire(points: readonly Point[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
   check(options?: CheckOptions): Promise<Checked>;
+  /** Examines what in the bucket's settings could destroy the backup, or make it unreadable. */
+  risks(): Promise<readonly Risk[]>;
   /** Must follow the `close` of every `Incoming`. */
   close(): void;
 }

@@ -5,11 +5,12 @@ import type { VersionedClient } from '../../disk/s3/versioned-client.js';
 import type { BackupStore, Point, StoreHeader, StoreKey, StoreOptions } from './api.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
-import { completeHeader, readHeader, writeHeader } from './header.js';
+import { readHeader, repairHeader, writeHeader } from './header.js';
 import { beginIncoming } from './incoming.js';
 import type { Manifest } from './log.js';
 import { Objects } from './packs/objects.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
+import { headerFor } from './own-header.js';
 import { pointOf, StoreParts } from './parts.js';
 import { Sealer } from './packs/sealer.js';
 
@@ -36,13 +37,9 @@ export function createStore(options: StoreOptions, header: StoreHeader, connect:
 export async function openStore(options: StoreOptions, key: StoreKey, connect: Connect = connectStore): Promise<BackupStore> {
   const objects = await Objects.open(await connect(options), options);
   try {
-    const [header, sealer] = [await readHeader(objects), new Sealer(key, options.random)];
-    if (header === undefined) throw objects.failure('ENOENT', 'there is no backup at this address', 'Check the bucket and the prefix.');
-    if (header.id !== key.store)
-      throw objects.failure('EXDEV', 'the address now holds another backup', 'Check the address, or remove the backup and add it again.');
-    if (header.keyCheck !== sealer.keyCheck(header.slots))
-      throw objects.failure('EACCES', 'wrong key for this backup, or its header was altered');
-    return storeOf(() => new StoreParts(objects, sealer, options.clock, options.random), header);
+    const sealer = new Sealer(key, options.random);
+    const newParts = (): StoreParts => new StoreParts(objects, sealer, options.clock, options.random);
+    return storeOf(newParts, await headerFor(newParts(), key));
   } catch (thrown) {
     objects.close();
     throw thrown;
@@ -63,7 +60,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader): BackupStore {
     points: async () => [...(await log.load()).points].map(([number, manifest]) => pointOf(number, manifest)),
     interrupted: async () => (await log.load()).head?.checkpoint?.transfer,
     async incoming(transfer, options = {}) {
-      await completeHeader(objects, header).catch(ignoreFailure);
+      await repairHeader(objects, header).catch(ignoreFailure);
       return beginIncoming(store, transfer, options);
     },
     outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
@@ -71,6 +68,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader): BackupStore {
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
     check: (options = {}) => new Check(newParts(), header, options).run().catch(rethrow),
+    risks: () => objects.risks(),
     close: () => objects.close(),
   };
 }

@@ -32,13 +32,15 @@ export async function retainPoint(store: StoreParts, root: NodeRef, run: number,
   const { retention } = objects.protection;
   if (retention === undefined) return 0;
   const after = (share: number): number => store.clock.now().seconds + Math.ceil((1 + share) * retention.seconds);
-  if (knownSeconds >= after(RETENTION_MARGIN)) {
+  const isKnown = knownSeconds >= after(RETENTION_MARGIN);
+  const untilSeconds = isKnown ? knownSeconds : after(RETENTION_SLACK);
+  // A repair or a change of the key may have written new copies.
+  for (const header of await headerObjects(objects, store.sealer)) await objects.retain(header, untilSeconds);
+  if (isKnown) {
     for await (const page of objects.pages(runPrefix(run)))
       await inParallel(page, REQUESTS_MAX, (pack) => objects.retain(pack, knownSeconds));
     return knownSeconds;
   }
-  const untilSeconds = after(RETENTION_SLACK);
-  for (const header of await headerObjects(objects)) await objects.retain(header, untilSeconds);
   for await (const marks of Marks.passes(store, [root]))
     for await (const page of listPacks(objects))
       await inParallel(page, REQUESTS_MAX, async ({ id, generations }) => {

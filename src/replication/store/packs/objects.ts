@@ -4,8 +4,9 @@
  */
 import { lengthOf } from '../../../base/data/bytes.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
+import type { ListedObject } from '../../../disk/object/object-client.js';
 import { statusOf } from '../../../disk/s3/failures.js';
-import type { Protection, VersionCursor, VersionedClient } from '../../../disk/s3/versioned-client.js';
+import type { Protection, Risk, VersionCursor, VersionedClient } from '../../../disk/s3/versioned-client.js';
 
 export interface ObjectOptions {
   readonly address: string;
@@ -15,9 +16,7 @@ export interface ObjectOptions {
   readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
 }
 
-export interface StoredObject {
-  readonly key: string;
-  readonly bytes: number;
+export interface StoredObject extends ListedObject {
   /** The oldest version, if the bucket has versions. */
   readonly version?: string;
   /** The later versions and the delete markers. */
@@ -120,13 +119,13 @@ export class Objects {
     do {
       const { versions, next } = await this.#call(() => this.client.versions.list(prefix, from));
       const page: StoredObject[] = [];
-      for (const { key, bytes, version, isMarker } of versions) {
+      for (const { key, bytes, version, isMarker, ...more } of versions) {
         if (open?.key !== key) {
           if (open?.version !== undefined) page.push(open);
           open = { key, bytes, others: [] };
         }
         if (isMarker) open.others.push(version);
-        else open = { key, bytes, version, others: open.version === undefined ? open.others : [...open.others, open.version] };
+        else open = { ...more, key, bytes, version, others: open.version === undefined ? open.others : [...open.others, open.version] };
       }
       if (next === undefined && open?.version !== undefined) page.push(open);
       yield page;
@@ -156,6 +155,10 @@ export class Objects {
   async retain({ key, version }: StoredObject, untilSeconds: number): Promise<void> {
     const mode = this.#protection.retention?.mode;
     if (mode !== undefined && version !== undefined) await this.#call(() => this.client.versions.retain(key, version, mode, untilSeconds));
+  }
+
+  risks(): Promise<readonly Risk[]> {
+    return this.#call(async () => (await this.client.risks?.()) ?? []);
   }
 
   close(): void {

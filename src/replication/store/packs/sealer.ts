@@ -80,6 +80,7 @@ export function blockBytes(start: Buffer): number | undefined {
 }
 
 export class Sealer {
+  readonly store: string;
   readonly #keys: PoolKeys;
 
   /** A store without a key uses its id, which anyone can read, and so detects damage in the same way. */
@@ -87,6 +88,7 @@ export class Sealer {
     { store, master }: { readonly store: string; readonly master?: string | undefined },
     private readonly random: Random,
   ) {
+    this.store = store;
     this.#keys = new PoolKeys(master === undefined ? Buffer.from(store) : Buffer.from(master, 'hex'));
   }
 
