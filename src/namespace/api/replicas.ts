@@ -6,12 +6,15 @@
  */
 import type { Uuid } from '../../base/data/ids.js';
 import type { ReplicaRow, Transfer, TreeState } from '../../index/schema/replica-rows.js';
+import type { MissingFiles } from './missing-files.js';
 import type { Snapshot } from './snapshots.js';
-import type { Change, Position } from './tree-changes.js';
+import type { Change, NodeId, Position } from './tree-changes.js';
 
 /** The sending end of a transfer. */
 export interface Outgoing {
   readonly transfer: Transfer;
+  /** The files that the changes so far have not carried whole, if the sender can name them. */
+  readonly missing?: MissingFiles | undefined;
   /**
    * Yields batches of at most about 2 MiB, and reads ahead by a bounded amount.
    * @param mayReuse the caller has copied the data of a batch when it asks for the next. Otherwise it may keep what it gets.
@@ -19,6 +22,15 @@ export interface Outgoing {
   changes(from?: Position, mayReuse?: boolean): AsyncGenerator<readonly Change[], void, undefined>;
   /** Returns where the changes end, and the bytes of their data, for an estimate. It reads all their metadata. */
   measure(signal: AbortSignal, from?: Position): Promise<{ readonly count: number; readonly bytes: number }>;
+}
+
+/** Reads a range of a file, which has no hole there. Resolves with undefined if the bytes cannot be read. */
+export type ReadRange = (id: NodeId, offset: number, bytes: number) => Promise<Buffer | undefined>;
+
+/** The sending end in a pool. A range that cannot be read becomes a `lost` change. */
+export interface PoolOutgoing extends Outgoing {
+  readonly missing: MissingFiles;
+  readonly read: ReadRange;
 }
 
 /** The receiving end of a transfer. Calls must not overlap, and `close` must come last. */
@@ -40,6 +52,8 @@ export interface SendOptions {
   readonly snapshot: Snapshot;
   /** The base. It may also be later than `snapshot`. */
   readonly since?: Snapshot | undefined;
+  /** What the receiver lacks of the base. It is sent again. */
+  readonly missing?: MissingFiles | undefined;
   /** A directory. Without a base it may be a file too, and the tree is then its directory with that entry alone. */
   readonly path: readonly string[];
 }
@@ -90,7 +104,9 @@ export interface KeptState {
  * files, EBUSY if another transfer is running, and EBADMSG if its changes contradict each other. None of these changes what readers see.
  */
 export interface ReplicaStore {
-  outgoing(options: SendOptions): Promise<Outgoing>;
+  outgoing(options: SendOptions): Promise<PoolOutgoing>;
+  /** Returns the files below a directory that have given-up ranges, now or in a snapshot. */
+  givenUp(path: readonly string[], snapshot?: Snapshot): Promise<MissingFiles>;
   incoming(options: ReceiveOptions): Promise<Incoming<Received>>;
   all(): Promise<Replica[]>;
   /** Returns undefined unless the directory is a replica. */

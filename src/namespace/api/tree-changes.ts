@@ -64,7 +64,7 @@ export type CarriedBucket = Omit<BucketRow, 'directory'>;
 export type ContentChange =
   /** The range is as in the node's `base`. */
   | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number }
-  /** The sender has lost the range, and has given it up. */
+  /** The sender cannot read the range. */
   | { readonly kind: 'lost'; readonly offset: number; readonly bytes: number }
   | { readonly kind: 'data'; readonly offset: number; readonly bytes: number; readonly data: Buffer };
 

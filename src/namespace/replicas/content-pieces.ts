@@ -7,6 +7,8 @@ import type { SavedState, Source } from '../snapshots/saved-state.js';
 export interface SavedFile {
   readonly state: SavedState;
   readonly row: InodeRow;
+  /** The range of a base that the receiver lacks, and so cannot keep. */
+  readonly missing?: Span | undefined;
 }
 
 export type Piece = Extent | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number };
@@ -29,7 +31,7 @@ export async function mayDiffer(a: SavedFile, b: SavedFile): Promise<boolean> {
 
 /** Returns an offset up to which a content was not written between two states. Every byte that was written has a saved range. */
 async function unwrittenUpTo(index: Source, { state, row }: SavedFile, base: SavedFile, start: number): Promise<number> {
-  let end = Math.min(row.size, base.row.size);
+  let end = Math.min(row.size, base.row.size, base.missing !== undefined && start < base.missing.end ? base.missing.start : Infinity);
   const last = Math.max(state.id, base.state.id);
   for (let id = Math.min(state.id, base.state.id); start < end && (id = await state.firstSaving(row, id)) < last; id++)
     end = (await savedIn(index, row, id, { start, end })).spans[0]?.start ?? end;
@@ -51,7 +53,7 @@ export async function piecesFrom(index: Source, file: SavedFile, base: SavedFile
   if (base === undefined || start >= compared) return { pieces: now.extents, end: now.end };
   const old = await base.state.extents(base.row, { start, end: compared });
   const end = old.end < compared ? old.end : now.end;
-  const kept = slices(now.extents, old.extents.map(spanOf))
+  const kept = slices(now.extents, without(old.extents.map(spanOf), base.missing === undefined ? [] : [base.missing]))
     .filter((extent) => isSame(extent, slices(old.extents, [spanOf(extent)])[0]))
     .map(spanOf);
   const pieces = [...kept.map(keep), ...slices(now.extents, without([{ start, end }], kept))];

@@ -3,14 +3,18 @@
  * do, cost one read.
  */
 import { Buffer } from 'node:buffer';
+import { must } from '../../base/assert.js';
 import type { Semaphore } from '../../base/async/semaphore.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Pins } from '../../base/data/pins.js';
 import { allSettled, asOperatingError, OperatingError } from '../../base/errors.js';
 import { FRAME_BYTES } from '../../base/limits.js';
-import type { Extent } from '../../index/schema/extent-row.js';
+import { type Extent, GIVEN_UP } from '../../index/schema/extent-row.js';
 import type { Storage } from '../../storage/api/storage.js';
+import type { ContentId } from '../content/content.js';
+import type { Span } from '../content/saved-ranges.js';
+import type { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
 export interface ReadParts {
@@ -26,6 +30,9 @@ export interface ExtentRead {
   readonly extent: Extent;
   result?: Buffer | OperatingError;
 }
+
+/** Whether a failure concerns only the data that was read, and not the whole pool. */
+export const isUnreadable = ({ code }: OperatingError): boolean => code === 'EIO' || code === 'EBADMSG';
 
 interface BlobRange {
   readonly read: ExtentRead;
@@ -45,6 +52,7 @@ export class ExtentReads {
   async add(extent: Extent): Promise<ExtentRead> {
     if (extent.kind === 'inline') return { extent, result: Buffer.from(extent.data) };
     const { blob, blobOffset, bytes } = extent;
+    if (blob === GIVEN_UP) return { extent, result: new OperatingError('EIO', 'the data was given up') };
     let known = this.#blobs.get(blob);
     if (known === undefined) {
       this.#blobs.set(blob, (known = { location: await this.parts.metadataStore.locations.find(blob), ranges: [] }));
@@ -75,7 +83,10 @@ export class ExtentReads {
         .run(() => this.#read(blob, location, start, end))
         .catch((error: unknown) => asOperatingError(error));
       for (const range of ranges.slice(first, next))
-        range.read.result = data instanceof OperatingError ? data : data.subarray(range.start - start, range.end - start);
+        if (!(data instanceof OperatingError)) range.read.result = data.subarray(range.start - start, range.end - start);
+        // The damage may lie in a neighbour.
+        else if (next > first + 1) await this.#readBlob(blob, location, [range]);
+        else range.read.result = data;
     }
   }
 
@@ -87,4 +98,27 @@ export class ExtentReads {
     await this.parts.metadataStore.locations.read(this.parts.storage, location, start, data);
     return data;
   }
+}
+
+/** Returns the bytes of the extents in a range of a file, without its holes. */
+export async function readExtents(parts: ReadParts, state: SavedState, file: ContentId, { start, end }: Span): Promise<Buffer> {
+  const reads = new ExtentReads(parts);
+  const pieces: ExtentRead[] = [];
+  try {
+    await parts.metadataStore.exclusively(async () => {
+      for (let at = start; at < end;) {
+        const found = await state.extents(file, { start: at, end });
+        for (const extent of found.extents) pieces.push(await reads.add(extent));
+        at = found.end;
+      }
+    });
+  } finally {
+    await reads.run();
+  }
+  return Buffer.concat(
+    pieces.map(({ result }) => {
+      if (result instanceof OperatingError) throw result;
+      return must(result, 'the reads have ended');
+    }),
+  );
 }

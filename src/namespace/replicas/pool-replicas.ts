@@ -6,6 +6,7 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import type { ReplicaRow } from '../../index/schema/replica-rows.js';
+import type { MissingFiles } from '../api/missing-files.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type * as api from '../api/replicas.js';
@@ -13,9 +14,11 @@ import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
+import { givenUpIn } from './missing-ranges.js';
 import { Publication } from './publication.js';
 import { asReceiver, putReplica, type ReceiverParts } from './receipts.js';
 import { Receiver } from './receiver.js';
+import { SavedTree } from './saved-tree.js';
 import { Sender } from './sender.js';
 import { keptStates, pathText, rowAt } from './tree-states.js';
 
@@ -47,8 +50,14 @@ export class PoolReplicas implements api.ReplicaStore {
     options.snapshots.afterReplicaChange = () => this.#publishing.enqueue(() => this.#finishOthers());
   }
 
-  outgoing(options: api.SendOptions): Promise<api.Outgoing> {
+  outgoing(options: api.SendOptions): Promise<api.PoolOutgoing> {
     return Sender.open(this.#parts, options);
+  }
+
+  async givenUp(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {
+    const { metadataStore, clock } = this.#parts;
+    const top = (await rowAt(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
+    return givenUpIn(metadataStore, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
   }
 
   async incoming(options: api.ReceiveOptions): Promise<api.Incoming<api.Received>> {

@@ -12,9 +12,10 @@ import {
   type StructureChange,
   type VersionPlace,
 } from '../api/tree-changes.js';
+import type { Span } from '../content/saved-ranges.js';
 import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
 import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
-import { type ExtentRead, ExtentReads, type ReadParts } from './extent-reads.js';
+import { type ExtentRead, ExtentReads, isUnreadable, type ReadParts } from './extent-reads.js';
 import type { ChangeSink } from './tree-diff.js';
 
 /** A batch ends at either size. */
@@ -24,7 +25,7 @@ const BATCH_ITEMS = 512;
 const READ_BYTES = 2 * MiB;
 
 type Link = NamePlace | VersionPlace;
-type Item = Change | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
+type Item = Exclude<Change, { kind: 'lost' }> | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
 
 interface Batch {
   readonly items: Item[];
@@ -52,12 +53,12 @@ export class ReadAhead implements ChangeSink {
   /** The listing waits only while batches are ready, and the caller only while none is. */
   #wake: (() => void) | undefined;
 
-  /** @param unreadable returns the error for a file whose data cannot be read */
+  /** @param onLost is told of each range that cannot be read */
   constructor(
     private readonly parts: ReadParts,
     private readonly resumption: Resumption,
     private readonly mayReuse: boolean,
-    private readonly unreadable: (place: Link, cause: OperatingError) => Promise<OperatingError>,
+    private readonly onLost: (place: Link, range: Span) => Promise<void>,
   ) {
     this.#open = this.#newBatch();
   }
@@ -114,10 +115,9 @@ export class ReadAhead implements ChangeSink {
     if (piece.kind === 'keep' && last?.kind === 'keep' && last.offset + last.bytes === offset)
       open.items[open.items.length - 1] = { ...last, bytes: last.bytes + bytes };
     else if (piece.kind === 'keep') open.items.push(piece);
-    else if (piece.kind === 'blob' && piece.blob === GIVEN_UP) open.items.push({ kind: 'lost', offset, bytes });
     else {
       open.items.push({ kind: 'read', read: await open.reads.add(piece), place });
-      open.bytes += bytes;
+      open.bytes += Math.min(bytes, READ_BYTES);
     }
   }
 
@@ -169,7 +169,13 @@ export class ReadAhead implements ChangeSink {
         continue;
       }
       const result = must(item.read.result, 'the reads of a batch have ended');
-      if (result instanceof OperatingError) throw await this.unreadable(item.place, result);
+      if (result instanceof OperatingError) {
+        if (!isUnreadable(result)) throw result;
+        const { offset, bytes: length } = item.read.extent;
+        await this.onLost(item.place, { start: offset, end: offset + length });
+        changes.push({ kind: 'lost', offset, bytes: length });
+        continue;
+      }
       for (let at = 0; at < result.length; at += CHANGE_DATA_BYTES_MAX) {
         const data = result.subarray(at, at + CHANGE_DATA_BYTES_MAX);
         changes.push({ kind: 'data', offset: item.read.extent.offset + at, bytes: data.length, data });

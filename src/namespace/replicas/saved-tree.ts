@@ -161,9 +161,4 @@ export class SavedTree {
     const value = await this.state.get(key);
     return value && linkOfVersion(decodeVersionLink({ key, value })).place;
   }
-
-  /** Returns the path of a link from the pool's root, or undefined if a damaged row hides it. */
-  pathOf(place: NamePlace | VersionPlace): Promise<string[] | undefined> {
-    return this.#paths.pathOf({ parent: directoryOf(place), name: place.kind === 'name' ? place.name : place.key });
-  }
 }

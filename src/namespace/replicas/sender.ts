@@ -1,15 +1,17 @@
 /** The sending end of a transfer. It reads only snapshots, so it needs no lock for long and works on a read-only pool. */
 import type { Clock } from '../../base/async/clock.js';
-import { crashOnBug, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, refuse } from '../../base/errors.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
+import { MissingList, NO_FILES } from '../api/missing-files.js';
 import { fileType, isDirectory } from '../api/modes.js';
-import type { Outgoing, SendOptions } from '../api/replicas.js';
-import { type Change, type NamePlace, type Position, Resumption, type VersionPlace } from '../api/tree-changes.js';
+import type { PoolOutgoing, ReadRange, SendOptions } from '../api/replicas.js';
+import { type Change, type Position, Resumption } from '../api/tree-changes.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { piecesFrom, type SavedFile } from './content-pieces.js';
-import type { ReadParts } from './extent-reads.js';
+import { isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
+import { missingAt, rangesByInode } from './missing-ranges.js';
 import { ReadAhead } from './read-ahead.js';
 import { type Link, SavedTree } from './saved-tree.js';
 import { type ChangeSink, TreeDiff, TreeListing } from './tree-diff.js';
@@ -23,7 +25,9 @@ export interface SenderParts extends ReadParts {
 /** The path of a transfer is for messages, and its schema bounds it. */
 const PATH_CHARS_MAX = 4096;
 
-export class Sender implements Outgoing {
+export class Sender implements PoolOutgoing {
+  readonly missing = new MissingList();
+
   /** @param only the one file that is sent, if the path names a file */
   private constructor(
     private readonly parts: SenderParts,
@@ -57,7 +61,12 @@ export class Sender implements Outgoing {
 
   async *changes(from?: Position, mayReuse = false): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
-    const ahead = new ReadAhead(this.parts, resumption, mayReuse, (place, cause) => this.#unreadable(place, cause));
+    let tree: SavedTree | undefined;
+    const ahead = new ReadAhead(this.parts, resumption, mayReuse, async (place, range) => {
+      this.#check();
+      tree ??= await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
+      this.missing.add(await missingAt(tree, place, range));
+    });
     for await (const changes of ahead.batches(() => this.#list(ahead))) {
       this.#check();
       yield changes;
@@ -108,7 +117,10 @@ export class Sender implements Outgoing {
     try {
       const after = await SavedTree.open(index, clock, snapshot, this.top);
       if (since === undefined) await new TreeListing(parts, after, sink).whole(this.only);
-      else await new TreeDiff(parts, await SavedTree.open(index, clock, since, this.top), after, sink).changes();
+      else {
+        const before = await SavedTree.open(index, clock, since, this.top);
+        await new TreeDiff(parts, before, after, sink, await rangesByInode(before, this.options.missing ?? NO_FILES)).changes();
+      }
     } catch (error) {
       crashOnBug(error);
       this.#check();
@@ -117,13 +129,18 @@ export class Sender implements Outgoing {
     this.#check();
   }
 
-  async #unreadable(place: NamePlace | VersionPlace, { code, message }: OperatingError): Promise<OperatingError> {
-    const { metadataStore, clock } = this.parts;
-    const path = await (await SavedTree.open(metadataStore.index, clock, this.options.snapshot, this.top)).pathOf(place);
-    return new OperatingError(code, `${path === undefined ? 'a file' : pathText(path)} cannot be read: ${message}`, {
-      hint: 'Run "ostraka status". If the data is lost, "ostraka lost" can put it back or give it up.',
+  readonly read: ReadRange = async (id, start, bytes) => {
+    const { parts, options } = this;
+    const state = new SavedState(parts.metadataStore.index, options.snapshot.id, parts.clock, options.snapshot.full);
+    const row = await state.linkedInode(id);
+    if (row === undefined) return undefined;
+    const data = await readExtents(parts, state, row, { start, end: start + bytes }).catch((thrown: unknown) => {
+      if (!isUnreadable(asOperatingError(thrown))) throw thrown;
+      return undefined;
     });
-  }
+    this.#check();
+    return data?.length === bytes ? data : undefined;
+  };
 }
 
 async function checkBase(

@@ -4,7 +4,6 @@
  * written only once.
  */
 import { Buffer } from 'node:buffer';
-import { must } from '../../base/assert.js';
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { BLOB_BYTES_MAX, KiB } from '../../base/limits.js';
@@ -23,7 +22,7 @@ import { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { SPOOL_SESSION } from '../transactions/replica-set.js';
 import { DIRECT_WRITE_OFFSET_MIN } from '../write/write-back.js';
-import { type ExtentRead, ExtentReads } from './extent-reads.js';
+import { readExtents } from './extent-reads.js';
 import { asReceiver, changeReceipt, type ReceiverParts, receivingAt } from './receipts.js';
 
 /** The records are appended at this size, even if little data has come with them. */
@@ -195,26 +194,7 @@ export async function readRecords(parts: ReceiverParts, file: InodeRow, offset: 
   return records;
 }
 
-async function readSpool(parts: ReceiverParts, file: InodeRow, start: number, bytes: number): Promise<Buffer> {
-  const { metadataStore, clock } = parts;
-  const [live, reads] = [new SavedState(metadataStore.index, Infinity, clock), new ExtentReads(parts)];
-  const end = Math.min(file.size, start + bytes);
-  const pieces: ExtentRead[] = [];
-  try {
-    await metadataStore.exclusively(async () => {
-      for (let at = start; at < end;) {
-        const found = await live.extents(file, { start: at, end });
-        for (const extent of found.extents) pieces.push(await reads.add(extent));
-        at = found.end;
-      }
-    });
-  } finally {
-    await reads.run();
-  }
-  return Buffer.concat(
-    pieces.map(({ result }) => {
-      if (result instanceof OperatingError) throw result;
-      return must(result, 'the reads have ended');
-    }),
-  );
+function readSpool(parts: ReceiverParts, file: InodeRow, start: number, bytes: number): Promise<Buffer> {
+  const live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
+  return readExtents(parts, live, file, { start, end: Math.min(file.size, start + bytes) });
 }

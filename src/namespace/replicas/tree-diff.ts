@@ -14,6 +14,7 @@ import { isDirectory, isRegular, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { ClassNames } from '../api/object-store.js';
 import type { NamePlace, Place, StructureChange, VersionPlace } from '../api/tree-changes.js';
+import type { Span } from '../content/saved-ranges.js';
 import { findObject } from '../objects/key-lookup.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
 import type { Source } from '../snapshots/saved-state.js';
@@ -99,11 +100,13 @@ export class TreeDiff extends TreeListing {
   /** The files that have lost one of several names. The row of their copy must be made to point to another. */
   readonly #shared = new IdSet();
 
+  /** @param missing the range of each file of the base that the receiver lacks */
   constructor(
     parts: DiffParts,
     private readonly before: SavedTree,
     after: SavedTree,
     sink: ChangeSink,
+    private readonly missing: ReadonlyMap<Ino, Span> = new Map(),
   ) {
     super(parts, after, sink);
   }
@@ -118,6 +121,7 @@ export class TreeDiff extends TreeListing {
       await this.added(now, await this.#replacedBy(now, old));
     });
     for await (const key of this.#keys(TABLES.inode)) await this.#inode(parseNumberKey(key));
+    for (const ino of this.missing.keys()) await this.#inode(ino);
     for (const ino of this.#shared) await this.#remind(ino);
     if (!this.#deferred.isEmpty) await this.#search();
   }
@@ -132,6 +136,10 @@ export class TreeDiff extends TreeListing {
     const row = await before.row(id);
     await sink.add({ kind: 'update', id, attributes: await attributesOf(before.state, row, this.parts.classes) });
     for await (const { name } of xattrsOf(before.state, row)) await sink.add({ kind: 'xattr', name, value: undefined });
+  }
+
+  #base(row: InodeRow): SavedFile {
+    return { state: this.before.state, row, missing: this.missing.get(row.ino) };
   }
 
   #keys(table: number): AsyncGenerator<Buffer, void, undefined> {
@@ -212,19 +220,20 @@ export class TreeDiff extends TreeListing {
     if (old === undefined) {
       const isCompared = [row, replaced].every((file) => file !== undefined && isRegular(file.mode) && file.size >= COMPARED_BYTES_MIN);
       if (replaced === undefined || !isCompared || !(await this.#locateFile(replaced))) return super.firstLink({ row, place });
-      return this.node(row, place, { state: this.before.state, row: replaced });
+      return this.node(row, place, this.#base(replaced));
     }
     // A directory that has moved was located when it was unlinked.
     if (isDirectory(row.mode)) return this.sink.add({ kind: 'link', id, place });
     const isNew = await this.#needsNode(old, row);
     if ((isNew && row.links > 1) || !(await this.#locateFile(old))) return this.#deferred.add(id);
-    return isNew ? this.node(row, place, { state: this.before.state, row: old }) : this.sink.add({ kind: 'link', id, place });
+    return isNew ? this.node(row, place, this.#base(old)) : this.sink.add({ kind: 'link', id, place });
   }
 
   /** The receiver gives such a file a new inode, so that its open handles and the kernel's cache keep showing the old content. */
   async #needsNode(old: InodeRow, row: InodeRow): Promise<boolean> {
     if (isDirectory(row.mode)) return false;
-    return !sameTime(old.mtime, row.mtime) || mayDiffer({ state: this.before.state, row: old }, { state: this.after.state, row });
+    if (this.missing.has(row.ino)) return true;
+    return !sameTime(old.mtime, row.mtime) || mayDiffer(this.#base(old), { state: this.after.state, row });
   }
 
   async #inode(ino: Ino): Promise<void> {
@@ -237,7 +246,7 @@ export class TreeDiff extends TreeListing {
     const place = row.links === 1 ? await after.placeOf(row) : undefined;
     if (place === undefined || !(await this.#locateFile(old))) return this.#deferred.add(ino);
     await this.#locateDirectory(directoryOf(place));
-    await this.node(row, place, { state: before.state, row: old });
+    await this.node(row, place, this.#base(old));
   }
 
   async #update(old: InodeRow, row: InodeRow): Promise<void> {
@@ -286,7 +295,7 @@ export class TreeDiff extends TreeListing {
       await this.#locateDirectory(directoryOf(place));
       if (this.sent.has(id)) return this.sink.add({ kind: 'link', id, place });
       const [old, row] = [await before.row(id), await after.row(id)];
-      if (await this.#needsNode(old, row)) return this.node(row, place, { state: before.state, row: old });
+      if (await this.#needsNode(old, row)) return this.node(row, place, this.#base(old));
       this.sent.add(id);
       await this.sink.add({ kind: 'link', id, place });
       await this.#update(old, row);

@@ -327,7 +327,8 @@ t.test('a sender names a file that it cannot read, and stops when its snapshot i
   const { source, namespace } = await replicated(t);
   const sender = await outgoing(source, 'one');
   source.storage.failReads = 1000;
-  t.match(await refusalOf(changesOf(sender)), /^EIO: \/dir\/big cannot be read/);
+  t.ok((await changesOf(sender)).some(({ kind }) => kind === 'lost'));
+  t.same(sender.missing?.files, [{ path: ['dir', 'big'], range: { start: 0, end: 600_000 } }]);
   source.storage.failReads = 0;
   const single = await changesOf(await outgoing(source, 'one', undefined, ['dir', 'big']));
   t.same([single.filter(({ kind }) => kind === 'node').length, dataBytesOf(single)], [2, 600_000]);

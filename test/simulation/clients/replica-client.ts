@@ -50,6 +50,8 @@ export class ReplicaClient extends Session {
     let kept: Snapshot;
     try {
       for await (const changes of sender.changes(incoming.position)) {
+        // The comparison expects whole files, and a fault of the moment must not put a gap into one.
+        if (sender.missing.count > 0) return undefined;
         const isCut = random.below(5) === 0;
         await incoming.add(isCut ? changes.slice(0, random.below(changes.length)) : changes);
         if (isCut) return undefined;
