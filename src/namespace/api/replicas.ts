@@ -18,10 +18,13 @@ export interface Outgoing {
   /**
    * Yields batches of at most about 2 MiB, and reads ahead by a bounded amount.
    * @param mayReuse the caller has copied the data of a batch when it asks for the next. Otherwise it may keep what it gets.
+   * @param mayShare the caller takes `share` changes
    */
-  changes(from?: Position, mayReuse?: boolean): AsyncGenerator<readonly Change[], void, undefined>;
+  changes(from?: Position, mayReuse?: boolean, mayShare?: boolean): AsyncGenerator<readonly Change[], void, undefined>;
   /** Returns where the changes end, and the bytes of their data, for an estimate. It reads all their metadata. */
-  measure(signal: AbortSignal, from?: Position): Promise<{ readonly count: number; readonly bytes: number }>;
+  measure(signal: AbortSignal, from?: Position, mayShare?: boolean): Promise<{ readonly count: number; readonly bytes: number }>;
+  /** Tells whether the changes would have a `share`. It reads their metadata up to the first. */
+  sharesData?(signal: AbortSignal): Promise<boolean>;
 }
 
 /** Reads a range of a file, which has no hole there. Resolves with undefined if the bytes cannot be read. */
@@ -39,6 +42,8 @@ export interface Incoming<Result> {
   readonly position: Position;
   /** `add` keeps no reference to the data of the changes once it has resolved. */
   readonly copiesData?: boolean | undefined;
+  /** `add` takes `share` changes. */
+  readonly takesShares?: boolean | undefined;
   add(changes: readonly Change[]): Promise<void>;
   /** Publishes the new state durably. The caller must have verified that it has added all changes. */
   finish(onProgress?: (fraction: number) => void): Promise<Result>;
