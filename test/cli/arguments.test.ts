@@ -6,7 +6,7 @@ import t from 'tap';
 import { buildProgram } from '../../src/cli/program.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { Output } from '../../src/cli/shared/output.js';
-import { pathResolver } from '../../src/cli/shared/physical-path.js';
+import { pathResolver } from '../../src/frontend/fuse/physical-path.js';
 import { resolveArguments } from '../../src/cli/shared/pool-arguments.js';
 import { foldersOf } from '../../src/config/folders.js';
 import { readDefinition, writeDefinition } from '../../src/config/pool-definition.js';

@@ -2,17 +2,24 @@
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { credentialsSchema } from '../../pool/backups/definitions.js';
 import { isValidTarget } from '../../pool/backups/open-target.js';
 import { storeKeySchema } from '../../replication/store/api.js';
+import type { Host } from '../api/host.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
 
 /** The audit log records an address, so one that may contain a secret must not get that far. */
 export const address = about(
-  'ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL',
+  '/DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL',
   v.pipe(text, v.check(isValidTarget, 'the address is not valid')),
 );
+/** The daemon reads and writes a directory with its own rights, so every operation that takes an `address` needs this. */
+export const directoryScope = {
+  name: 'backup-directory',
+  when: (request: { readonly address?: unknown }): boolean => typeof request.address === 'string' && isDirectoryAddress(request.address),
+};
 export const credentials = about(
   "The keys for a store. Without them, the daemon uses AWS's credentials file.",
   v.optional(credentialsSchema),
@@ -40,4 +47,8 @@ export function namesOf(given: string): string[] {
   if (given === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
   const names = given.split('/').filter((name) => name !== '' && name !== '.');
   return names.includes('..') ? refuse('EINVAL', `${given} contains ".."`, 'Give the path from the top.') : names;
+}
+
+export function needWritable({ pool }: Host): void {
+  if (pool.readOnlyReason !== undefined) refuse('EROFS', `the pool is read-only: ${pool.readOnlyReason}`);
 }

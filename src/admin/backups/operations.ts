@@ -7,7 +7,8 @@ import { keepSchema } from '../../pool/backups/definitions.js';
 import { pointReportSchema } from '../../pool/backups/results.js';
 import { stored } from '../../pool/backups/site.js';
 import { nothing, operation } from '../api/operation.js';
-import { namesOf, off, path, transfer } from './fields.js';
+import { directoryScope, namesOf, off, path, transfer } from './fields.js';
+import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
 import { setUpOperations } from './set-up.js';
 import { bytes, exchangedSchema, TransferTask } from './transfer-task.js';
@@ -28,6 +29,7 @@ const definitionOperations = [
     run: ({ backups }) => backups.reports(),
   }),
   ...setUpOperations,
+  ...keyOperations,
   operation({
     name: 'backup-remove',
     summary: 'Remove a backup and its snapshots, and leave its target as it is',
@@ -79,7 +81,7 @@ const transferOperations = [
     run: (host, { name, ...how }, { connection }) =>
       TransferTask.begin(host, connection, async (work) => ({ checked: await host.backups.check(name, how, work) })),
   }),
-  ...restoreOperations,
+  ...restoreOperations.map((each) => Object.assign(each, { extraScope: directoryScope })),
   operation({
     name: 'backup-more',
     summary: 'Fetch the progress or the outcome of a run, a check or a restore',

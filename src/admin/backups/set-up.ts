@@ -1,42 +1,52 @@
 /** The operations that define a backup and prepare its target. */
 import * as v from 'valibot';
-import { about, integer, text } from '../../base/data/schemas.js';
-import { refuse } from '../../base/errors.js';
-import { storesOverlap } from '../../disk/s3/address.js';
+import { about, integer, text, texts } from '../../base/data/schemas.js';
+import { isErrno, refuse } from '../../base/errors.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { backupReportSchema } from '../../pool/backups/backup-report.js';
 import { keepSchema } from '../../pool/backups/definitions.js';
-import { normaliseTarget } from '../../pool/backups/open-target.js';
+import { normaliseTarget, targetsOverlap } from '../../pool/backups/open-target.js';
 import { formatKeep, parseKeep } from '../../pool/backups/retention.js';
 import { isSshAddress } from '../../replication/ssh/address.js';
 import { storeHeaderSchema } from '../../replication/store/api.js';
-import type { Host } from '../api/host.js';
 import { always, operation } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
-import { address, credentials, key, limit, namesOf, off, path } from './fields.js';
-
-function needWritable({ pool }: Host): void {
-  if (pool.readOnlyReason !== undefined) refuse('EROFS', `the pool is read-only: ${pool.readOnlyReason}`);
-}
+import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
+import { refuseOwnMount } from './directory-place.js';
+import { recoveryOf, recoverySchema } from './recovery.js';
 
 export const setUpOperations = [
   operation({
     name: 'backup-header',
     summary: "Read the header of a store, from which the command derives the store's key",
     access: 'named',
+    extraScope: directoryScope,
     changes: false,
     discloses: true,
     request: { address, credentials },
-    answer: v.object({ header: about('It is null if the prefix is empty.', v.nullable(storeHeaderSchema)) }),
+    answer: v.object({
+      header: about('It is null if the place is empty, or is a directory that does not exist.', v.nullable(storeHeaderSchema)),
+    }),
     audit: { fields: ['address'], when: always },
-    async run({ backups }, request, { connection }) {
+    async run(host, request, { connection }) {
+      const { backups } = host;
       const access = { ...request, address: normaliseTarget(request.address) };
-      return { header: (await backups.perform(connection, (work) => backups.storeHeader(access, work))) ?? null };
+      const isDirectory = isDirectoryAddress(access.address);
+      if (isDirectory) await refuseOwnMount(host, access.address);
+      const header = await backups
+        .perform(connection, (work) => backups.storeHeader(access, work))
+        .catch((thrown: unknown) => {
+          if (!isDirectory || !isErrno(thrown, 'ENXIO')) throw thrown;
+          return undefined;
+        });
+      return { header: header ?? null };
     },
   }),
   operation({
     name: 'backup-add',
     summary: 'Define a backup, once its target has answered',
     access: 'named',
+    extraScope: directoryScope,
     changes: true,
     request: {
       ...{ name: text, address, key, credentials, limit },
@@ -46,10 +56,17 @@ export const setUpOperations = [
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
       accounts: about('Users, keys and policies are copied too.', off),
       expireOthers: about('`keep` also applies to the points that other pools have written to the store.', off),
+      parity: about('The parity of new packs in a store, in percent. The default is 5, and 0 is none.', v.optional(integer(0, 50))),
+      verifyEvery: about(
+        'The seconds in which runs read a whole store back. The default is 30 days, and 0 is never.',
+        v.optional(integer(0)),
+      ),
       replace: off,
     },
-    answer: backupReportSchema,
-    audit: { fields: ['name', 'address', 'path', 'every', 'keep', 'limit', 'accounts', 'expireOthers', 'replace'] },
+    answer: v.object({ ...backupReportSchema.entries, warnings: v.optional(texts), recovery: v.optional(recoverySchema) }),
+    audit: {
+      fields: ['name', 'address', 'path', 'every', 'keep', 'limit', 'accounts', 'expireOthers', 'parity', 'verifyEvery', 'replace'],
+    },
     async run(host, request, { connection }) {
       const { backups, pool } = host;
       const { name, header, every, keep, accounts, expireOthers, replace } = request;
@@ -57,9 +74,11 @@ export const setUpOperations = [
       needWritable(host);
       if (isSshAddress(target.address) && (target.key ?? target.credentials ?? header) !== undefined)
         refuse('EINVAL', 'only a store has keys');
+      if (isSshAddress(target.address) && (request.parity || request.verifyEvery))
+        refuse('EINVAL', 'only a store has parity and is verified by its runs', 'The other pool has its own code and scrubs.');
       if (header !== undefined && header.id !== target.key?.store) refuse('EINVAL', 'the key does not belong to the header');
       const disks = isSshAddress(target.address) ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
-      if (disks.some((disk) => disk.startsWith('s3://') && storesOverlap(disk, target.address)))
+      if (disks.some((disk) => disk.startsWith('s3://') && targetsOverlap(disk, target.address)))
         refuse('EINVAL', 'a disk of the pool lies at this address');
       const names = namesOf(request.path);
       if (!(await lookUp(pool, request.path, 'directory')).isDirectory) refuse('ENOTDIR', `${request.path} is not a directory`);
@@ -73,8 +92,15 @@ export const setUpOperations = [
         limit: request.limit,
         accounts,
         expiresOthers: expireOthers,
+        parityPercent: request.parity,
+        verifySeconds: request.verifyEvery,
       };
-      return backups.perform(connection, (work) => backups.add(settings, header, replace, work));
+      return backups.perform(connection, async (work) => {
+        const { warnings = [], slot } = isSshAddress(target.address)
+          ? {}
+          : await (await import('./store-access.js')).examine(host, target, header, work);
+        return { ...(await backups.add(settings, header, replace, work)), warnings, recovery: recoveryOf(host, settings, slot) };
+      });
     },
   }),
 ];

@@ -1,6 +1,6 @@
 /** Finds the master key of an encrypted pool, from a secret and the key slots on its disks. It runs in the command, and only reads. */
 import { compareSlotLists, KEY_SLOTS_MAX, slotText, type KeySlot, type KeySlotList } from '../../base/crypto/key-slot-format.js';
-import { newestAuthentic, openSlot } from '../../base/crypto/key-slots.js';
+import { newestAuthentic, openSlots } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
 import { OperatingError } from '../../base/errors.js';
@@ -55,11 +55,10 @@ export async function unlock(
 ): Promise<Unlocked> {
   const all = lists.toSorted((a, b) => compareSlotLists(b, a)).flatMap(({ slots }) => slots);
   const distinct = [...new Map(all.map((slot) => [slotText(slot), slot])).values()].slice(0, ATTEMPTS_MAX);
-  let refusal = lists.length === 0 ? damaged(name) : wrongKey(name, secret);
+  let refusal = lists.length === 0 ? damaged(name) : wrongKey(name, secret.plain());
   // Slots without Argon2id cost nothing to try.
-  for (const slot of distinct.sort((a, b) => Number(a.argon2id !== undefined) - Number(b.argon2id !== undefined))) {
-    const keys = await openSlot(slot, poolId, secret);
-    if (keys === undefined) continue;
+  distinct.sort((a, b) => Number(a.argon2id !== undefined) - Number(b.argon2id !== undefined));
+  for await (const { slot, keys } of openSlots(distinct, poolId, secret)) {
     const inForce = newestAuthentic(keys, poolId, lists);
     if (inForce?.slots.some((each) => slotText(each) === slotText(slot)) === true) return { keys, slot };
     refusal =

@@ -23,6 +23,10 @@ export const keySlotSchema = v.object({
   wrapped: hex(60),
 });
 
+/** What makes a slot for a secret without Argon2id, so that a daemon can do it. `key` is secret. */
+export const slotKeySchema = v.object({ ...v.pick(keySlotSchema, ['argon2id', 'salt']).entries, key: hex(32) });
+export type SlotKey = v.InferOutput<typeof slotKeySchema>;
+
 export const keySlotListSchema = v.object({
   /** The epoch of the leader that wrote the list, or 0 if `init` wrote it. */
   epoch: integer(0),

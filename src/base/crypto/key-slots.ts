@@ -1,12 +1,12 @@
 /**
  * Wraps a pool's master key in key slots, as LUKS does, and authenticates the list of slots. Argon2id blocks the thread for about half a
- * second, so only a command may call `createSlot` and `openSlot`, never a daemon.
+ * second, so only a command may call the functions that take a secret, never a daemon.
  */
 import { Buffer } from 'node:buffer';
-import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
+import { createHash, createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
 import type { Clock, Random } from '../async/clock.js';
 import type { Uuid } from '../data/ids.js';
-import { compareSlotLists, slotText, type KeySlot, type KeySlotList } from './key-slot-format.js';
+import { compareSlotLists, slotText, type KeySlot, type KeySlotList, type SlotKey } from './key-slot-format.js';
 import { KEY_BYTES, PoolKeys } from './pool-keys.js';
 import { seal, unseal } from './sealed.js';
 import type { Secret } from './secret.js';
@@ -37,15 +37,38 @@ async function wrappingKey(secret: Secret, { argon2id: cost, salt: saltText }: P
   return argon2id({ ...parameters, password: secret.reveal(), salt, hashLength: KEY_BYTES, outputType: 'binary' });
 }
 
-export async function createSlot(
+export async function deriveSlotKey(random: Random, given: Secret): Promise<SlotKey> {
+  const secret = given.plain();
+  const derivation = { ...(!secret.isRandom && { argon2id: ARGON2ID }), salt: Buffer.from(random.bytes(SALT_BYTES)).toString('hex') };
+  return { ...derivation, key: Buffer.from(await wrappingKey(secret, derivation)).toString('hex') };
+}
+
+export function wrapSlot(
   { clock, random }: { readonly clock: Clock; readonly random: Random },
+  keys: PoolKeys,
+  poolId: Uuid,
+  { number, kind, key, ...derivation }: Omit<NewSlot, 'secret'> & SlotKey,
+): KeySlot {
+  const wrapped = seal(Buffer.from(key, 'hex'), keys.exportMaster(), Buffer.from(poolId), random).toString('hex');
+  return { number, kind, created: new Date(clock.now().seconds * 1000).toISOString(), ...derivation, wrapped };
+}
+
+export async function createSlot(
+  environment: { readonly clock: Clock; readonly random: Random },
   keys: PoolKeys,
   poolId: Uuid,
   { number, kind, secret }: NewSlot,
 ): Promise<KeySlot> {
-  const derivation = { ...(!secret.isRandom && { argon2id: ARGON2ID }), salt: Buffer.from(random.bytes(SALT_BYTES)).toString('hex') };
-  const wrapped = seal(await wrappingKey(secret, derivation), keys.exportMaster(), Buffer.from(poolId), random).toString('hex');
-  return { number, kind, created: new Date(clock.now().seconds * 1000).toISOString(), ...derivation, wrapped };
+  return wrapSlot(environment, keys, poolId, { number, kind, ...(await deriveSlotKey(environment.random, secret)) });
+}
+
+/** Names a key by its slot. Without the slot's salt and content, it cannot be used to test guesses. */
+export function slotFingerprint(slot: KeySlot): string {
+  return createHash('sha256')
+    .update(slotText(slot))
+    .digest('hex')
+    .slice(0, 16)
+    .replace(/.{4}(?!$)/g, '$&-');
 }
 
 function isAffordable({ memoryKiB, passes, lanes }: NonNullable<KeySlot['argon2id']>): boolean {
@@ -54,11 +77,29 @@ function isAffordable({ memoryKiB, passes, lanes }: NonNullable<KeySlot['argon2i
   return bounded && memoryKiB >= 8 * lanes;
 }
 
-/** Returns the pool's keys, or undefined if the secret does not open the slot or the slot's cost is out of bounds. */
-export async function openSlot(slot: KeySlot, poolId: Uuid, secret: Secret): Promise<PoolKeys | undefined> {
+async function unwrap(slot: KeySlot, poolId: Uuid, secret: Secret): Promise<PoolKeys | undefined> {
   if (secret.length === 0 || (slot.argon2id !== undefined && !isAffordable(slot.argon2id))) return undefined;
   const master = unseal(await wrappingKey(secret, slot), Buffer.from(slot.wrapped, 'hex'), Buffer.from(poolId));
   return master && new PoolKeys(master);
+}
+
+/** Yields the slots that the secret opens in any of its forms, the likeliest first. It skips a slot whose cost is out of bounds. */
+export async function* openSlots(
+  slots: readonly KeySlot[],
+  poolId: Uuid,
+  secret: Secret,
+): AsyncGenerator<{ slot: KeySlot; keys: PoolKeys }, void, undefined> {
+  const given = new Set([secret.plain(), secret]);
+  for (const form of [...given, ...secret.otherForms()])
+    for (const slot of slots) {
+      const keys = given.has(form) || slot.kind === 'key-file' ? await unwrap(slot, poolId, form) : undefined;
+      if (keys !== undefined) yield { slot, keys };
+    }
+}
+
+/** Returns the pool's keys, or undefined if the secret does not open the slot. */
+export async function openSlot(slot: KeySlot, poolId: Uuid, secret: Secret): Promise<PoolKeys | undefined> {
+  return (await openSlots([slot], poolId, secret).next()).value?.keys;
 }
 
 function macOf(keys: PoolKeys, head: string, { lastNumber, slots }: SlotContent): string {

@@ -113,7 +113,7 @@ export async function readNewSecret(
     secret = await readKeyFile(context, file);
     await checkKeyFilePlace(context, file, places);
   }
-  if (secret.length < SHORT_PASSPHRASE_BYTES) context.output.warning('this key is short, so it can be guessed from a stolen disk.');
+  if (secret.plain().length < SHORT_PASSPHRASE_BYTES) context.output.warning('this key is short, so it can be guessed from a stolen disk.');
   return { secret, kind: file === undefined || file === STANDARD_INPUT ? 'passphrase' : 'key-file' };
 }
 

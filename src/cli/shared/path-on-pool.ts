@@ -12,7 +12,7 @@ import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Session } from './command.js';
 import type { Context } from './context.js';
-import { pathResolver } from './physical-path.js';
+import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import { type OpenedPool, type Work, closing } from './with-pool.js';
 
 /** The parameters that come before the path. */

@@ -22,7 +22,7 @@ import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js'
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { isSamePlace } from '../../pool/members/store-disks.js';
 import type { Context } from './context.js';
-import { pathResolver } from './physical-path.js';
+import { pathResolver } from '../../frontend/fuse/physical-path.js';
 
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);

@@ -8,20 +8,35 @@ import {
 } from '@aws-sdk/client-s3';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { isTransient, statusOf } from './failures.js';
-import type { Attempt, Requests } from './requests.js';
+import { isArchive } from './listed.js';
+import type { Requests } from './requests.js';
 
-/** Objects in these classes cannot be read without a restore. */
-const ARCHIVES: readonly (string | undefined)[] = ['GLACIER', 'DEEP_ARCHIVE'];
+/** It is undefined if it is not set, or if the store lacks the feature. */
+export type Setting<T> = T | undefined | 'unknown';
+
+/** @throws OperatingError if the store fails */
+export function askSetting<T>(requests: Requests, request: (how: { abortSignal: AbortSignal }) => Promise<T>): Promise<Setting<T>> {
+  return requests
+    .run(({ signal }) => request({ abortSignal: signal }))
+    .catch((thrown: unknown) => {
+      const error = asOperatingError(thrown);
+      const status = statusOf(error);
+      if (status === undefined || isTransient(error)) throw error;
+      return [404, 405, 501].includes(status) || /\((NotImplemented|NotSupported|Unsupported)/.test(error.message) ? undefined : 'unknown';
+    });
+}
 
 /** Returns the prefix of the objects that a rule applies to, or undefined if it cannot apply to a pool's, which have no tags. */
-function scopeOf({ Status, Filter, ...rule }: LifecycleRule): string | undefined {
+export function scopeOf({ Status, Filter, ...rule }: LifecycleRule): string | undefined {
   if (Status !== 'Enabled' || (Filter?.Tag ?? Filter?.And?.Tags?.[0]) !== undefined) return undefined;
   // Older rules have the prefix outside the filter.
   return Filter?.Prefix ?? Filter?.And?.Prefix ?? (rule as { Prefix?: string }).Prefix ?? '';
 }
 
-function removesObjects({ Expiration, Transitions = [] }: LifecycleRule): boolean {
-  return (Expiration?.Days ?? Expiration?.Date) !== undefined || Transitions.some(({ StorageClass }) => ARCHIVES.includes(StorageClass));
+export const expiresObjects = ({ Expiration }: LifecycleRule): boolean => Boolean(Expiration?.Days) || Expiration?.Date !== undefined;
+
+function removesObjects(rule: LifecycleRule): boolean {
+  return expiresObjects(rule) || (rule.Transitions ?? []).some(({ StorageClass }) => isArchive(StorageClass));
 }
 
 export interface BucketPlace {
@@ -41,16 +56,12 @@ export async function harmfulSetting(
   { address: disk, bucket: Bucket, prefix }: BucketPlace,
   gaveVersion: boolean,
 ): Promise<OperatingError | undefined> {
-  const ask = <T>(request: (attempt: Attempt) => Promise<T>): Promise<T | undefined> =>
-    requests.run(request).catch((thrown: unknown) => {
-      const error = asOperatingError(thrown);
-      if (statusOf(error) === undefined || isTransient(error)) throw error;
-      return undefined;
-    });
+  const ask = <T>(request: (how: { abortSignal: AbortSignal }) => Promise<T>): Promise<T | undefined> =>
+    askSetting(requests, request).then((setting) => (setting === 'unknown' ? undefined : setting));
   const unsuitable = (message: string, hint: string): OperatingError => new OperatingError('ENOTSUP', message, { disk, hint });
   const [versioning, lifecycle] = await Promise.all([
-    ask(({ signal }) => sdk.send(new GetBucketVersioningCommand({ Bucket }), { abortSignal: signal })),
-    ask(({ signal }) => sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), { abortSignal: signal })),
+    ask((how) => sdk.send(new GetBucketVersioningCommand({ Bucket }), how)),
+    ask((how) => sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), how)),
   ]);
   const rules = (lifecycle?.Rules ?? []).flatMap((rule) => {
     const scope = scopeOf(rule);
@@ -65,7 +76,7 @@ export async function harmfulSetting(
       'Remove the rule, or limit it to other prefixes.',
     );
   if (versioning === undefined ? !gaveVersion : versioning.Status !== 'Enabled') return undefined;
-  const lock = await ask(({ signal }) => sdk.send(new GetObjectLockConfigurationCommand({ Bucket }), { abortSignal: signal }));
+  const lock = await ask((how) => sdk.send(new GetObjectLockConfigurationCommand({ Bucket }), how));
   if (lock?.ObjectLockConfiguration?.Rule?.DefaultRetention !== undefined)
     return unsuitable("the bucket's Object Lock retains new objects, so deleted data keeps its space", 'Use a bucket without Object Lock.');
   if (rules.some(({ rule, coversAll }) => coversAll && rule.NoncurrentVersionExpiration !== undefined)) return undefined;

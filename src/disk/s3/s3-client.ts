@@ -8,6 +8,7 @@ import { lengthOf } from '../../base/data/bytes.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { ListedPage, ListOptions } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
+import { backupRisks } from './backup-risks.js';
 import { harmfulSetting } from './bucket-settings.js';
 import { credentialsFor, type StoreCredentials } from './credentials.js';
 import { statusOf, StoreError } from './failures.js';
@@ -23,7 +24,7 @@ import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
 import { Requests, type Attempt } from './requests.js';
-import type { VersionedClient, Versions, WriteOptions } from './versioned-client.js';
+import type { Risk, VersionedClient, Versions, WriteOptions } from './versioned-client.js';
 
 /** No object of a disk begins with this, so listing it costs the store little. */
 const NO_KEY = 'ostraka.none';
@@ -110,6 +111,11 @@ export class S3ObjectClient implements VersionedClient {
       this.#settings = { atMs, harmful: harmfulSetting(this.#sdk, this.#requests, place, this.#gaveVersion) };
     }
     return this.#settings.harmful;
+  }
+
+  async risks(): Promise<readonly Risk[]> {
+    const place = { address: this.address, bucket: this.#bucket, prefix: this.#prefix };
+    return backupRisks(this.#sdk, this.#requests, place, (await this.versions.protection()).isVersioned);
   }
 
   async create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {

@@ -10,7 +10,7 @@ export interface WriteOptions {
 
 export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';
 
-/** A setting that the store lacks or does not show counts as off. */
+/** A setting that the store lacks or does not show counts as off here. `risks` reports one that it does not show. */
 export interface Protection {
   readonly isVersioned: boolean;
   readonly hasLock: boolean;

@@ -63,6 +63,12 @@ export async function placeOf(mount: MountEntry | undefined): Promise<string | u
   return table.findLast(({ mountpoint }) => mountpoint === place)?.id === mount?.id ? place : undefined;
 }
 
+/** Returns the mount that holds an absolute path without symbolic links. */
+export function mountOf(table: readonly MountEntry[], path: string): MountEntry | undefined {
+  const above = table.filter(({ mountpoint }) => join(path, '/').startsWith(join(mountpoint, '/')));
+  return above.sort((a, b) => a.mountpoint.length - b.mountpoint.length).at(-1);
+}
+
 /** All mounts at exactly this path, the visible one last. */
 export async function mountsAt(path: string): Promise<MountEntry[]> {
   const wanted = await tablePath(path);

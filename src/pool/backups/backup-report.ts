@@ -23,7 +23,7 @@ export const failureSchema = v.object({ at: count, code: text, message: text });
 
 export const backupReportSchema = v.object({
   name: text,
-  target: about('An ssh:// or s3:// address. It holds no secret.', text),
+  target: about('A directory, or an ssh:// or s3:// address. It holds no secret.', text),
   path: about('The directory that is copied, from the root of the pool.', text),
   every_seconds: about('It is null for a backup that runs only on request.', v.nullable(count)),
   keep: about('Such as "hourly=24,daily=30". It is null if every point in time is kept.', v.nullable(text)),

@@ -28,7 +28,10 @@ const SCHEDULED_RUNS_MAX = 2;
 /** A stored failure is cut to this length. */
 const MESSAGE_CHARACTERS_MAX = 2000;
 
-export type Settings = Pick<Backup, 'name' | 'target' | 'path' | 'everySeconds' | 'keep' | 'limit' | 'accounts' | 'expiresOthers'>;
+export type Settings = Pick<
+  Backup,
+  'name' | 'target' | 'path' | 'everySeconds' | 'keep' | 'limit' | 'accounts' | 'expiresOthers' | 'parityPercent' | 'verifySeconds'
+>;
 
 interface Performance extends Work {
   readonly abort: AbortController;
@@ -170,6 +173,11 @@ export class BackupService implements CopiesReporter {
         return backupReport(backup, this.site.clock.now().seconds, null);
       });
     });
+  }
+
+  /** Ends the work on a backup, and lets `act` change it. */
+  change<T>(name: string, work: Performance, act: (backup: Backup) => Promise<T>): Promise<T> {
+    return this.#own(name, work, true, async () => act(await this.definitions.get(name)));
   }
 
   /** Removes a backup and its snapshots, but nothing at its target. Returns the snapshots that stay. */

@@ -35,6 +35,9 @@ const backupSchema = v.looseObject({
   everySeconds: v.optional(integer(1)),
   keep: v.optional(keepSchema),
   limit: v.optional(integer(1)),
+  /** In both, 0 means off. Without them, the defaults apply. */
+  parityPercent: v.optional(integer(0, 50)),
+  verifySeconds: v.optional(integer(0)),
   accounts: flag,
   expiresOthers: flag,
   createdSeconds: count,

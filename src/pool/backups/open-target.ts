@@ -1,5 +1,6 @@
 /** Checks the addresses of targets, and connects to them. The code of each kind is loaded when it is first used. */
 import { crashOnBug, refuse } from '../../base/errors.js';
+import { isDirectoryAddress, isRelativePath, normaliseDirectory } from '../../disk/object/directory-address.js';
 import { normaliseStoreAddress, storesOverlap } from '../../disk/s3/address.js';
 import { formatSshAddress, isSshAddress, parseSshAddress } from '../../replication/ssh/address.js';
 import type { TargetAccess } from './definitions.js';
@@ -9,16 +10,18 @@ import type { Target, TargetOptions } from './target.js';
 export function normaliseTarget(text: string): string {
   if (isSshAddress(text)) return formatSshAddress(parseSshAddress(text));
   if (/^s3:\/\//i.test(text)) return normaliseStoreAddress(text);
+  if (isDirectoryAddress(text) || isRelativePath(text)) return normaliseDirectory(text);
   return refuse(
     'EINVAL',
-    'the address must begin with ssh:// or s3://',
-    "Write ssh://HOST/POOL/DIR, or 's3://BUCKET/PREFIX?endpoint=URL' in quotes.",
+    'the address must begin with ssh:// or s3://, or be the path of a directory',
+    "Write /DIR, ./DIR, ssh://HOST/POOL/DIR, or 's3://BUCKET/PREFIX?endpoint=URL' in quotes.",
   );
 }
 
+/** A daemon cannot know what a relative path starts from. */
 export function isValidTarget(text: string): boolean {
   try {
-    return normaliseTarget(text) !== '';
+    return !isRelativePath(text) && normaliseTarget(text) !== '';
   } catch (thrown) {
     crashOnBug(thrown);
     return false;
@@ -27,17 +30,22 @@ export function isValidTarget(text: string): boolean {
 
 /** Whether two addresses in normal form are the same place, or one lies inside the other. */
 export function targetsOverlap(a: string, b: string): boolean {
-  if (!isSshAddress(a) && !isSshAddress(b)) return storesOverlap(a, b);
+  if (a.startsWith('s3://') && b.startsWith('s3://')) return storesOverlap(a, b);
   return `${a}/`.startsWith(`${b}/`) || `${b}/`.startsWith(`${a}/`);
 }
 
-export async function withTarget<T>(access: TargetAccess, options: TargetOptions, use: (target: Target) => Promise<T>): Promise<T> {
+/** @throws OperatingError ENOKEY */
+export function refuseSealed(access: TargetAccess): void {
   if (access.sealed !== undefined)
     refuse(
       'ENOKEY',
       'the pool has lost the key and the credentials of this backup',
       'Give them again with "ostraka backup add --replace".',
     );
+}
+
+export async function withTarget<T>(access: TargetAccess, options: TargetOptions, use: (target: Target) => Promise<T>): Promise<T> {
+  refuseSealed(access);
   const target = isSshAddress(access.address)
     ? (await import('./ssh-target.js')).connectOverSsh(access.address, options)
     : await (await import('./store-target.js')).StoreTarget.open(access, options);

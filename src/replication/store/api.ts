@@ -31,8 +31,8 @@ export type StoreHeader = Infer<typeof storeHeaderSchema>;
 export const storeKeySchema = v.object({
   store: uuid,
   master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))),
-  /** The header as a pool has last set it, from which it replaces the store's copies. */
-  header: v.optional(storeHeaderSchema),
+  /** The slot of the key that the operator has given, from which a pool can write the header again. */
+  slot: v.optional(keySlotSchema),
 });
 export type StoreKey = Infer<typeof storeKeySchema>;
 

@@ -1,6 +1,6 @@
 /** Makes and opens the key slot of a backup store. Argon2id blocks the thread, so only a command may call these, never a daemon. */
 import type { Clock, Random } from '../../base/async/clock.js';
-import { createSlot, openSlot } from '../../base/crypto/key-slots.js';
+import { createSlot, openSlots } from '../../base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
 import { newUuid } from '../../base/data/ids.js';
@@ -23,7 +23,7 @@ export async function newStoreKey(
   if (secret.length === 0) refuse('EINVAL', 'the key of the backup is empty');
   const keys = new PoolKeys(environment.random.bytes(KEY_BYTES));
   const slot = await createSlot(environment, keys, id, { number: 1, kind: 'key-file', secret });
-  return described({ store: id, master: keys.exportMaster().toString('hex') }, [slot]);
+  return described({ store: id, master: keys.exportMaster().toString('hex'), slot }, [slot]);
 }
 
 /** @throws OperatingError ENOKEY if the store needs a secret; EACCES for a wrong one; EINVAL if the store has no key */
@@ -35,9 +35,8 @@ export async function unlockStore({ id, slots }: StoreHeader, secret: Secret | u
     return { store: id };
   }
   if (secret === undefined) refuse('ENOKEY', 'the backup is encrypted', 'Give the key with which it was made.');
-  for (const slot of slots) {
-    const keys = await openSlot(slot, id, secret);
-    if (keys !== undefined) return { store: id, master: keys.exportMaster().toString('hex') };
-  }
-  return refuse('EACCES', 'wrong key for this backup', 'Give the key with which it was made. Nothing was changed.');
+  const newestFirst = slots.toSorted((a, b) => b.number - a.number);
+  for await (const { slot, keys } of openSlots(newestFirst, id, secret))
+    return { store: id, master: keys.exportMaster().toString('hex'), slot };
+  return refuse('EACCES', 'wrong key for this backup', 'Give its current key. Nothing was changed.');
 }

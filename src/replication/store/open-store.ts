@@ -1,7 +1,10 @@
 /** Creates and opens backup stores. This is the daemon's half of the work; keys.ts is the command's. */
 import { ignoreFailure } from '../../base/errors.js';
+import type { KeySlot, SlotKey } from '../../base/crypto/key-slot-format.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
+import { DirectoryClient } from '../../disk/object/directory-client.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import type { VersionedClient } from '../../disk/s3/versioned-client.js';
+import type { Risk, VersionedClient } from '../../disk/s3/versioned-client.js';
 import type { BackupStore, Point, StoreHeader, StoreKey, StoreOptions } from './api.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
@@ -10,13 +13,15 @@ import { beginIncoming } from './incoming.js';
 import type { Manifest } from './log.js';
 import { Objects } from './packs/objects.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
-import { headerFor } from './own-header.js';
+import { changeKey, finishKeyChange, headerFor } from './own-header.js';
 import { pointOf, StoreParts } from './parts.js';
 import { Sealer } from './packs/sealer.js';
 
 type Connect = (options: StoreOptions) => Promise<VersionedClient>;
 
-const connectStore: Connect = ({ address, credentials }) => connectS3(address, undefined, credentials);
+const connectStore: Connect = (options) =>
+  isDirectoryAddress(options.address) ? DirectoryClient.open(options) : connectS3(options.address, undefined, options.credentials);
+const connectNew: Connect = (options) => (isDirectoryAddress(options.address) ? DirectoryClient.make(options) : connectStore(options));
 
 async function withObjects<T>(options: StoreOptions, connect: Connect, use: (objects: Objects) => Promise<T>): Promise<T> {
   const objects = await Objects.open(await connect(options), options);
@@ -29,24 +34,47 @@ export function readStoreHeader(options: StoreOptions, connect: Connect = connec
 }
 
 /** @throws OperatingError EEXIST if the prefix holds another store; ENOTEMPTY if it holds something else */
-export function createStore(options: StoreOptions, header: StoreHeader, connect: Connect = connectStore): Promise<void> {
+export function createStore(options: StoreOptions, header: StoreHeader, connect: Connect = connectNew): Promise<void> {
   return withObjects(options, connect, (objects) => writeHeader(objects, header));
+}
+
+/** Works like `BackupStore.risks`, also before the store exists. */
+export function storeRisks(options: StoreOptions): Promise<readonly Risk[]> {
+  return withObjects(options, connectStore, (objects) => objects.risks());
+}
+
+const partsOf = (objects: Objects, { clock, random }: StoreOptions, key: StoreKey): StoreParts =>
+  new StoreParts(objects, new Sealer(key, random), clock, random);
+
+/** Returns the slot of the key in force, or undefined if the store is not encrypted. */
+export function readCurrentSlot(options: StoreOptions, key: StoreKey): Promise<KeySlot | undefined> {
+  return withObjects(options, connectStore, async (objects) => (await headerFor(partsOf(objects, options, key), key)).slots.at(-1));
+}
+
+/** @param record stores the key with its new slot durably */
+export function changeStoreKey(
+  options: StoreOptions,
+  key: StoreKey,
+  slotKey: SlotKey,
+  record: (key: StoreKey) => Promise<void>,
+  connect: Connect = connectStore,
+): ReturnType<typeof changeKey> {
+  return withObjects(options, connect, (objects) => changeKey(partsOf(objects, options, key), key, slotKey, record));
 }
 
 /** @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another store than the key's; EACCES for a wrong master key */
 export async function openStore(options: StoreOptions, key: StoreKey, connect: Connect = connectStore): Promise<BackupStore> {
   const objects = await Objects.open(await connect(options), options);
   try {
-    const sealer = new Sealer(key, options.random);
-    const newParts = (): StoreParts => new StoreParts(objects, sealer, options.clock, options.random);
-    return storeOf(newParts, await headerFor(newParts(), key));
+    const newParts = (): StoreParts => partsOf(objects, options, key);
+    return storeOf(newParts, await headerFor(newParts(), key), key);
   } catch (thrown) {
     objects.close();
     throw thrown;
   }
 }
 
-function storeOf(newParts: () => StoreParts, header: StoreHeader): BackupStore {
+function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey): BackupStore {
   const store = newParts();
   const { objects, log, rethrow } = store;
   const manifestOf = async ({ number, state }: Point): Promise<Manifest> => {
@@ -61,6 +89,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader): BackupStore {
     interrupted: async () => (await log.load()).head?.checkpoint?.transfer,
     async incoming(transfer, options = {}) {
       await repairHeader(objects, header).catch(ignoreFailure);
+      await finishKeyChange(store, key, header).catch(ignoreFailure);
       return beginIncoming(store, transfer, options);
     },
     outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),

@@ -10,6 +10,8 @@ import { newStoreKey } from '../../../src/replication/store/keys.js';
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
 import { type TestPool, until } from '../../support/pool.js';
 import { archiveOf } from '../accounts/minio-archive.js';
+import { deriveSlotKey } from '../../../src/base/crypto/key-slots.js';
+import { Secret } from '../../../src/base/crypto/secret.js';
 
 export type Call = AdminClient['call'];
 
@@ -184,9 +186,11 @@ async function backups(call: Call): Promise<void> {
   const store = { address: `s3://store/prefix?endpoint=${endpoint ?? ''}`, credentials: { accessKeyId, secretAccessKey } };
   await call('bucket-create', { name: 'store', owner: 'owner' });
   await call('backup-header', store);
-  const keys = await newStoreKey({ clock: systemClock, random: systemRandom }, 'unencrypted');
+  const keys = await newStoreKey({ clock: systemClock, random: systemRandom }, new Secret(systemRandom.bytes(256)));
   await call('backup-add', { name, ...store, ...keys, path: '/photos/inside', keep: { daily: 2 }, limit: 1e9 });
   await call('backup-run', { name });
+  await call('backup-change-key', { name, slotKey: await deriveSlotKey(systemRandom, new Secret(systemRandom.bytes(256))) });
+  await call('backup-sheet', { name });
   await call('backup-check', { name });
   await call('backup-points', { name });
   await call('backup-restore', { name, into: '/from-store' });

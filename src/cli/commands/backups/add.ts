@@ -3,6 +3,8 @@ import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../config/pool-definition.js';
+import { isDirectoryAddress, liesIn } from '../../../disk/object/directory-address.js';
+import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { checkBackupName } from '../../../pool/backups/definitions.js';
 import { normaliseTarget } from '../../../pool/backups/open-target.js';
 import { parseKeep } from '../../../pool/backups/retention.js';
@@ -10,7 +12,10 @@ import { isSshAddress } from '../../../replication/ssh/address.js';
 import { isTyped, readKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, parseSeconds } from '../../shared/parameters.js';
+import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { existingPath, KEY_FILE, LIMIT, ownCredentials, refuseKey, unlock } from './places.js';
+import { printSheet } from './sheet.js';
+import { warnOfKeyFile, warnOfReplacedKey, warnOfService } from './warnings.js';
 
 const INTERVALS: Readonly<Record<string, string>> = { hour: '1h', hourly: '1h', day: '1d', daily: '1d', week: '1w', weekly: '1w' };
 
@@ -21,6 +26,21 @@ function parseEvery(text: string, option: string): number | undefined {
     parseSeconds(Object.hasOwn(INTERVALS, word) ? (INTERVALS[word] ?? '') : text, option) ||
     invalid(option, text, 'Give a duration such as 15m, 1h or 1d.')
   );
+}
+
+function parseParity(text: string, option: string): number {
+  if (/^\s*(off|none)\s*$/i.test(text)) return 0;
+  const percent = Number(/^\s*(\d+)\s*%?\s*$/.exec(text)?.[1]);
+  return percent <= 50 ? percent : invalid(option, text, 'Give a whole number from 0 to 50, or off.');
+}
+
+const parseVerifyEvery = (text: string, option: string): number => (text.trim() === '0' ? 0 : (parseEvery(text, option) ?? 0));
+
+/** The daemon knows only a present mount. A later one would hide the backup. */
+async function refuseMountpoint(session: Session, address: string): Promise<void> {
+  const mountpoint = session.remote || !isDirectoryAddress(address) ? undefined : await lastMountpoint(session);
+  if (mountpoint && liesIn((await (await pathResolver())(address)).path, mountpoint))
+    refuse('EINVAL', `the directory of the backup is inside the pool's mount point ${mountpoint}`, 'Choose a directory on another disk.');
 }
 
 /** Returns the fields of the request that open the store, or create it. */
@@ -53,14 +73,23 @@ async function warnOfPartitions({ folders, output, pool, remote }: Session): Pro
     output.warning(`this backup covers one partition of the cluster. Each of these needs its own: ${others.join(', ')}.`);
 }
 
-export const add = remoteCommand('add', "define a backup to another machine's pool or to an S3 store", {
+export const add = remoteCommand('add', "define a backup to a directory, an S3 store or another machine's pool", {
   takes: {
     '<POOL>': 'the pool',
     '<BACKUP>': 'a name for the backup',
-    '--to <ADDRESS>': { about: "ssh://HOST/POOL/DIR or 's3://BUCKET/PREFIX?endpoint=URL'", required: true, parse: normaliseTarget },
+    '--to <ADDRESS>': {
+      about: "a directory, ssh://HOST/POOL/DIR or 's3://BUCKET/PREFIX?endpoint=URL'",
+      required: true,
+      parse: normaliseTarget,
+    },
     '--path <DIR>': 'copy only this directory; the default is the entire pool',
     '--every <DURATION>': { about: 'run it at this interval, such as 1h; by default it runs only on request', parse: parseEvery },
     '--keep <COUNTS>': { about: 'the points to keep, such as hourly=24,daily=30; the default is all', parse: parseKeep },
+    '--parity <PERCENT>': { about: 'the parity with which a store repairs itself: 0 to 50, or off; the default is 5', parse: parseParity },
+    '--verify-every <DURATION>': {
+      about: 'the time in which runs read a whole store back, or off; the default is 30d',
+      parse: parseVerifyEvery,
+    },
     ...LIMIT,
     ...KEY_FILE,
     '--unencrypted': { about: 'write to a store without a key', conflicts: ['backupKeyFile'] },
@@ -72,6 +101,9 @@ export const add = remoteCommand('add', "define a backup to another machine's po
 The command contacts the target, but copies nothing yet. Over ssh, the user who
 runs the pool must reach HOST without a question or a password.
 
+It prints a recovery sheet, and refuses a bucket whose rules would destroy the
+backup. A directory must be empty or new, and its disk must be mounted.
+
 A store gets its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
 which the pool then keeps, or from a profile in ~/.aws/credentials. With
 --endpoint, only a profile on that machine counts. Keep a copy of the backup's
@@ -82,27 +114,49 @@ first point of each, and the newest.`,
   examples: [
     'photos vault --to ssh://vault/tank/photos --every 1h',
     'photos cloud --to s3://backups/nas --backup-key-file key',
+    'photos usb --to /mnt/usb/nas --backup-key-file key',
     'photos far --to ssh://far/tank/nas --keep daily=30',
   ],
 }).action(async (session, given) => {
   const { output, pool } = session;
   const { backup: name, to: address, backupKeyFile: file, unencrypted = false, every, keep, limit } = given;
-  const { accounts = false, expireOthers = false, replace = false } = given;
+  const { accounts = false, expireOthers = false, replace = false, parity, verifyEvery } = given;
   checkBackupName(name);
   if (isSshAddress(address)) refuseKey(file);
   else if (file === undefined && !unencrypted && !output.interactive)
     refuse('EINVAL', 'a backup to a store needs a key', 'Give --backup-key-file FILE, or decline encryption with --unencrypted.');
-  const { report, unmounted } = await session.open(async (client, opened) => {
+  await refuseMountpoint(session, address);
+  const { answer, key, unmounted } = await session.open(async (client, opened) => {
     const path = await existingPath(session, client, given.path);
-    const store = isSshAddress(address) ? {} : await storeFields(session, client, address, file, unencrypted);
-    const request = { verb: 'backup-add', name, address, path, every, keep, limit, accounts, expireOthers, replace, ...store } as const;
-    return { ...opened, report: await client.request(request) };
+    const store = isSshAddress(address) ? undefined : await storeFields(session, client, address, file, unencrypted);
+    const request = {
+      verb: 'backup-add',
+      name,
+      address,
+      path,
+      every,
+      keep,
+      limit,
+      accounts,
+      expireOthers,
+      replace,
+      parity,
+      verifyEvery,
+      ...store,
+    } as const;
+    return { ...opened, key: store?.key, answer: await client.request(request) };
   });
+  const { warnings = [], recovery, ...report } = answer;
   output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);
   if (every === undefined || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
   if (every !== undefined)
     output.line(unmounted ? 'Its schedule runs only while the pool is mounted or served.' : 'Its first run begins in a few seconds.');
-  if (!isSshAddress(address) && !unencrypted) output.note('Keep the address and the key away from this machine. A restore needs both.');
-  output.result({ pool, ...report });
+  output.line();
+  // A daemon of an earlier release gives no facts for the sheet.
+  output.result({ pool, ...report, warnings, recovery_sheet: recovery && printSheet(session, name, recovery) });
+  output.warnings(warnings);
+  warnOfReplacedKey(session, key, recovery?.key_fingerprint ?? null);
+  await warnOfKeyFile(session, file, address);
+  if (recovery !== undefined) await warnOfService(session, recovery);
   await warnOfPartitions(session);
 });

@@ -6,9 +6,11 @@ import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
 import { formatTime, present } from '../../shared/values.js';
 import { add } from './add.js';
+import { changeKey, testKey } from './keys.js';
 import { list } from './list.js';
 import { existingPath } from './places.js';
 import { restore } from './restore.js';
+import { sheet } from './sheet.js';
 import { serve } from './streams.js';
 import { outcomeOf, progressBar } from './transfers.js';
 
@@ -96,4 +98,4 @@ Example:
   ostraka backup add photos vault --to ssh://vault/tank/photos --every 1h
   ostraka backup run photos vault
   ostraka backup restore photos --from vault --into old --at yesterday`,
-}).of([add, run, list, check, restore, remove, promote, serve]);
+}).of([add, run, list, check, restore, sheet, testKey, changeKey, remove, promote, serve]);

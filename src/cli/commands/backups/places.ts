@@ -43,14 +43,15 @@ export async function newPath(session: Session, client: Client, text: string): P
 /** A running daemon does not see this command's environment, so the keys in it are passed on. A profile takes precedence. */
 export function ownCredentials({ remote }: Session, address: string): StoreCredentials | undefined {
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_SESSION_TOKEN: sessionToken } = process.env;
-  if (remote || !accessKeyId || !secretAccessKey || parseStoreAddress(address).profile !== undefined) return undefined;
+  if (remote || !address.startsWith('s3://') || !accessKeyId || !secretAccessKey || parseStoreAddress(address).profile !== undefined)
+    return undefined;
   return { accessKeyId, secretAccessKey, sessionToken: sessionToken || undefined };
 }
 
 /** Opens the header of a store with the key in `file`, or with a passphrase that it asks for. */
 export async function unlock(session: Session, header: StoreHeader | null | undefined, file: string | undefined): Promise<StoreKey> {
   if (header === null || header === undefined)
-    return refuse('ENOENT', 'there is no backup at this address', 'Check the bucket and the prefix.');
+    return refuse('ENOENT', 'there is no backup at this address', 'Check the address. If it is on a disk, see that the disk is mounted.');
   const { unlockStore } = await import('../../../replication/store/keys.js');
   if (!isTyped(session, file)) return unlockStore(header, await readKeyFile(session, file));
   if (header.slots.length === 0) return unlockStore(header, undefined);
@@ -63,7 +64,7 @@ export function refuseKey(file: string | undefined): void {
   if (file !== undefined)
     refuse(
       'EINVAL',
-      '--backup-key-file belongs only with an s3:// address',
+      '--backup-key-file belongs only with an s3:// address or a directory',
       'ssh encrypts the transfer. To encrypt the copy, encrypt the other pool.',
     );
 }

@@ -23,11 +23,12 @@ import { mayMount } from '../../../frontend/fuse/stale-mount.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { append } from '../../shared/parameters.js';
-import { pathResolver } from '../../shared/physical-path.js';
+import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { poolsAt } from '../../shared/pool-arguments.js';
 import { mountPool } from './mount.js';
-import { runProgram, readText, fstabLines } from './system.js';
+import { runProgram, readText } from './system.js';
 import { unmountPool } from './unmount.js';
+import { fstabLines } from '../../../config/fstab.js';
 
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;

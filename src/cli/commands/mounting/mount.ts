@@ -18,7 +18,7 @@ import { unlockPool, unlockService } from '../../keys/unlock-pool.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
-import { pathResolver } from '../../shared/physical-path.js';
+import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { present } from '../../shared/values.js';
 import { warnOfStart } from '../../shared/with-pool.js';
 

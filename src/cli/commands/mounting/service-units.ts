@@ -38,7 +38,7 @@ export interface UnitOptions {
   readonly folders: readonly string[];
   /** Program and first arguments of the `ostraka` command. */
   readonly command: readonly string[];
-  /** The environment variables that select Ostraka's directories and the credentials of stores. */
+  /** The environment variables that select Ostraka's directories and the credentials and authorities of outgoing connections. */
   readonly environment: Readonly<Record<string, string>>;
   /** When to scrub, as a calendar event of systemd.time(7). */
   readonly scrubCalendar: string;
@@ -121,8 +121,10 @@ function mounts({ diskMounts, folders, mountpoint, stores }: UnitOptions): strin
   ];
 }
 
+export const assignment = (name: string, value: string): string => quoted(`${name}=${value}`);
+
 function environmentLines({ environment }: UnitOptions): string[] {
-  return Object.entries(environment).map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}`);
+  return Object.entries(environment).map(([name, value]) => `Environment=${assignment(name, value)}`);
 }
 
 /** Returns the [Service] settings that load the credential of an encrypted pool. */

@@ -2,12 +2,13 @@
 import { spawn } from 'node:child_process';
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { join, resolve, dirname, isAbsolute, normalize } from 'node:path';
+import { join, resolve, dirname, isAbsolute } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { DEBIAN_COMMAND, isDebianPackage } from '../../../base/debian-layout.js';
 import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
 import { ownUid } from '../../../config/folders.js';
-import type { PhysicalPath } from '../../shared/physical-path.js';
+import type { PhysicalPath } from '../../../frontend/fuse/physical-path.js';
+import { fstabLines } from '../../../config/fstab.js';
 
 /** How much of a failed program's standard error is kept for the message. */
 const STDERR_CHARACTERS_MAX = 2000;
@@ -62,24 +63,6 @@ export function userFolder(variable: string, usual: string): string {
 
 /** A file that cannot be read counts as empty. */
 export const readText = (path: string): Promise<string> => readFile(path, 'utf8').catch(orElse(''));
-
-interface FstabLine {
-  readonly source: string;
-  readonly mountpoint: string;
-  readonly options: readonly string[];
-}
-
-/** Parses fstab(5). Mount points lose a trailing slash. */
-export function fstabLines(text: string): FstabLine[] {
-  const lines: FstabLine[] = [];
-  for (const line of text.split('\n')) {
-    const [source = '', mountpoint, , options = ''] = line.trim().split(/[ \t]+/);
-    if (source === '' || source.startsWith('#') || mountpoint === undefined) continue;
-    const path = mountpoint.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
-    lines.push({ source, mountpoint: normalize(path).replace(/(?<=.)\/$/, ''), options: options.split(',') });
-  }
-  return lines;
-}
 
 /** Parses fstab(5) into a map from mount point to options. */
 export function fstabEntries(text: string): Map<string, readonly string[]> {

@@ -6,6 +6,7 @@ import { crashOnBug, OperatingError, orElse, ignoreFailure, refuse } from '../..
 import { printable, shellWord } from '../../../base/printable.js';
 import { checkCalendar } from '../../../base/values/calendar.js';
 import { partitionName } from '../../../cluster/api/partition-name.js';
+import { connectionVariables } from '../../../config/connection-variables.js';
 import { ownUid, type Folders, exists } from '../../../config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../config/mount-options.js';
 import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
@@ -18,15 +19,13 @@ import { beginAction } from '../../shared/audited.js';
 import { noun, command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
-import { pathResolver, type PhysicalPath } from '../../shared/physical-path.js';
+import { pathResolver, type PhysicalPath } from '../../../frontend/fuse/physical-path.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { unitsOf, unitNames, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
 import { unitFolder, replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText, runProgram } from './system.js';
 
-const FILE_VARIABLES = ['AWS_SHARED_CREDENTIALS_FILE', 'AWS_CONFIG_FILE', 'NODE_EXTRA_CA_CERTS'];
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
-const OTHER_VARIABLES = ['AWS_PROFILE', 'AWS_EC2_METADATA_DISABLED'];
 
 export const systemd = noun('systemd', 'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly', {
   examples: ['install photos /srv/photos --enable'],
@@ -111,19 +110,14 @@ Example:
   }),
 ]);
 
-/** Returns those of the environment variables that are set, with their values converted. */
-function variables(names: readonly string[], convert: (value: string) => string): Record<string, string> {
-  return Object.fromEntries(names.flatMap((name) => (process.env[name] ? [[name, convert(process.env[name])]] : [])));
-}
-
-/** Returns the variables with which the service finds the credentials of its stores. Keys stay out, because every user can read a unit. */
-function storeVariables({ output }: Context): Record<string, string> {
-  if (process.env.AWS_SECRET_ACCESS_KEY)
+/** Returns the environment of the units. Keys stay out, because every user can read a unit. */
+function unitEnvironment({ output }: Context, hasStores: boolean): Record<string, string> {
+  const { env } = process;
+  if (hasStores && env.AWS_SECRET_ACCESS_KEY)
     output.warning('the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Put them into ~/.aws/credentials.');
-  return {
-    ...variables(FILE_VARIABLES, (value) => (value.startsWith('~/') ? value : resolve(value))),
-    ...variables(OTHER_VARIABLES, String),
-  };
+  const folders = FOLDER_VARIABLES.flatMap((name) => (env[name] ? [[name, resolve(env[name])] as const] : []));
+  // Backups, targets and alerts can be added while the service runs, so every pool gets these.
+  return { ...Object.fromEntries(folders), ...connectionVariables(env) };
 }
 
 function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: boolean): void {
@@ -163,7 +157,7 @@ async function unitOptions(
     diskMounts: [...new Set([...mountsToWaitFor(disks, mounted, listed), ...keyMounts])],
     folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
-    environment: { ...variables(FOLDER_VARIABLES, (value) => resolve(value)), ...(stores && storeVariables(context)) },
+    environment: unitEnvironment(context, stores),
     stores,
     partitions: await partitionPools(folders, definition, mountpoint),
     scrubCalendar: scrubCalendar.trim(),

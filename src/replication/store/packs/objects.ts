@@ -47,6 +47,10 @@ export class Objects {
     }
   }
 
+  get address(): string {
+    return this.options.address;
+  }
+
   get protection(): Protection {
     return this.#protection;
   }

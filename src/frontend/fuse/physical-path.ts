@@ -6,7 +6,7 @@ import { readlink } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import { ignoreFailure } from '../../base/errors.js';
 import { probePath } from '../../base/native/native-fuse.js';
-import { mountTable } from '../../frontend/fuse/mount-table.js';
+import { mountTable } from './mount-table.js';
 
 /** The kernel's limit on the links in one path. */
 const LINKS_MAX = 40;

@@ -1,0 +1,72 @@
+/** Decides whether a directory is a sound place for a backup. */
+import { dirname } from 'node:path';
+import { isErrno, refuse } from '../../base/errors.js';
+import { shellWord } from '../../base/printable.js';
+import { configuredMountpoints } from '../../config/fstab.js';
+import { HeldDirectory } from '../../disk/device/held-directory.js';
+import { isDirectoryAddress, liesIn } from '../../disk/object/directory-address.js';
+import { type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { pathResolver } from '../../frontend/fuse/physical-path.js';
+import type { Host } from '../api/host.js';
+
+/** No path here has symbolic links. */
+export interface Surroundings {
+  readonly mounts: readonly MountEntry[];
+  /** The mount points of fstab and of mount units. */
+  readonly configured: readonly string[];
+  readonly disks: readonly string[];
+}
+
+/** Returns warnings. @throws OperatingError ENXIO if its disk is not mounted; EINVAL if it lies in a disk of the pool */
+export function judgeDirectory(path: string, { mounts, configured, disks }: Surroundings, isEncrypted: boolean): string[] {
+  const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
+  const bare = configured.find((point) => point !== '/' && liesIn(path, point) && !isMounted(point));
+  if (bare !== undefined) refuse('ENXIO', `the disk of ${bare} is not mounted`, `Nothing was written. Run: mount ${shellWord(bare)}`);
+  if (disks.some((disk) => liesIn(path, disk) || liesIn(disk, path)))
+    refuse('EINVAL', 'a disk of the pool lies at this address', 'Choose a directory on another disk.');
+  const { device, type = '' } = mountOf(mounts, path) ?? {};
+  const shares = (other: string): boolean => mountOf(mounts, other)?.device === device;
+  const [warnings, disk] = [[] as string[], disks.find(shares)];
+  if (shares('/')) warnings.push(`${path} is on the system's own file system. If it should be on another disk, that disk is not mounted.`);
+  if (disk !== undefined) warnings.push(`${path} is on the same file system as the pool's disk ${disk}, and would be lost with it.`);
+  if (/^(tmpfs|ramfs)$/.test(type)) warnings.push(`${path} is in memory, so the backup is lost when this machine restarts.`);
+  if (type === 'vfat')
+    warnings.push('FAT32 limits the files of a directory, so one run can add at most about 150 GiB. Prefer ext4 or exFAT.');
+  if (!isEncrypted && /^(vfat|exfat|ntfs3?|fuseblk|cifs|smb3)$/.test(type))
+    warnings.push(`On this file system (${type}), the mount options decide who can read the backup. Keep other users out, or encrypt it.`);
+  return warnings;
+}
+
+/** A daemon with open files in its own mount could not exit after a crash. @throws OperatingError EINVAL */
+export async function refuseOwnMount({ mount }: Pick<Host, 'mount'>, address: string): Promise<void> {
+  const place = await mount?.place();
+  if (place === undefined) return;
+  const [mounts, { path }] = [await mountTable(), await (await pathResolver())(address)];
+  if (mountOf(mounts, path)?.device === mountOf(mounts, place)?.device)
+    refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');
+}
+
+/** Returns warnings about the directory of a new backup. @throws OperatingError */
+export async function checkDirectory(host: Host, address: string, isEncrypted: boolean, signal: AbortSignal): Promise<string[]> {
+  await refuseOwnMount(host, address);
+  // Opening it makes an automounter mount the disk.
+  const touch = async (path: string): Promise<void> => (await HeldDirectory.open(path, host.clock, signal)).close();
+  await touch(address).catch((thrown: unknown) => {
+    if (!isErrno(thrown, 'ENXIO')) throw thrown;
+    return touch(dirname(address));
+  });
+  const resolver = await pathResolver();
+  const real = async (path: string): Promise<string> => (await resolver(path)).path;
+  const disks = host.pool.diskSet.membership.members.map(({ directory }) => directory).filter(isDirectoryAddress);
+  const surroundings = {
+    mounts: await mountTable(),
+    configured: await Promise.all((await configuredMountpoints()).map(real)),
+    disks: await Promise.all(disks.map(real)),
+  };
+  const warnings = judgeDirectory(await real(address), surroundings, isEncrypted);
+  if (host.cluster !== undefined)
+    warnings.push(
+      `The backup runs on the partition's leader, and fails on any node that has not mounted this same directory at ${address}.`,
+    );
+  return warnings;
+}

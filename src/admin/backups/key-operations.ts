@@ -1,0 +1,66 @@
+/** The operations that describe and change what opens a backup. */
+import * as v from 'valibot';
+import { slotKeySchema } from '../../base/crypto/key-slot-format.js';
+import { about, flag, text } from '../../base/data/schemas.js';
+import { crashOnBug, refuse } from '../../base/errors.js';
+import { refuseSealed } from '../../pool/backups/open-target.js';
+import { operation } from '../api/operation.js';
+import { needWritable } from './fields.js';
+import { recoveryOf, recoverySchema } from './recovery.js';
+
+export const keyOperations = [
+  operation({
+    name: 'backup-sheet',
+    summary: 'Return what a new machine must know to restore a backup',
+    access: 'token',
+    changes: false,
+    request: { name: text },
+    answer: recoverySchema,
+    async run(host, { name }, { connection }) {
+      const backup = await host.backups.definitions.get(name);
+      const { target } = backup;
+      const { key } = target;
+      refuseSealed(target);
+      if (key?.master === undefined) return recoveryOf(host, backup);
+      const { optionsOf, readCurrentSlot } = await import('./store-access.js');
+      // Another pool may have changed the key, so the pool's own copy serves only while the store is away.
+      const slot = await host.backups
+        .perform(connection, (work) => readCurrentSlot(optionsOf(host, target, work), key))
+        .catch((thrown: unknown) => {
+          crashOnBug(thrown);
+          if (key.slot === undefined) throw thrown;
+          return key.slot;
+        });
+      return recoveryOf(host, backup, slot);
+    },
+  }),
+  operation({
+    name: 'backup-change-key',
+    summary: "Replace the key that opens a backup's store",
+    access: 'named',
+    changes: true,
+    request: { name: text, slotKey: about('The command derives it from the new key.', slotKeySchema) },
+    answer: v.object({
+      recovery: recoverySchema,
+      old_key_opens: about('The store has not let an earlier header be deleted. Later runs try again.', flag),
+    }),
+    audit: { fields: ['name'], answer: ['old_key_opens'] },
+    async run(host, { name, slotKey }, { connection }) {
+      const { backups } = host;
+      const { changeStoreKey, optionsOf } = await import('./store-access.js');
+      needWritable(host);
+      return backups.perform(connection, (work) =>
+        backups.change(name, work, async (backup) => {
+          const { target } = backup;
+          refuseSealed(target);
+          if (target.key?.master === undefined)
+            refuse('EINVAL', `the backup "${name}" has no key`, 'To encrypt it, add a backup with a key at a new address.');
+          const { slot, oldKeyOpens } = await changeStoreKey(optionsOf(host, target, work), target.key, slotKey, (key) =>
+            backups.definitions.put({ ...backup, target: { ...target, key } }),
+          );
+          return { recovery: recoveryOf(host, backup, slot), old_key_opens: oldKeyOpens };
+        }),
+      );
+    },
+  }),
+];

@@ -1,0 +1,50 @@
+/** What a new machine must know to restore a backup. */
+import * as v from 'valibot';
+import { slotFingerprint } from '../../base/crypto/key-slots.js';
+import { about, flag, type Infer, text } from '../../base/data/schemas.js';
+import { connectionVariables } from '../../config/connection-variables.js';
+import { parseStoreAddress } from '../../disk/s3/address.js';
+import type { Backup, TargetAccess } from '../../pool/backups/definitions.js';
+import { shown } from '../../pool/backups/site.js';
+import type { Host } from '../api/host.js';
+
+export const recoverySchema = v.object({
+  address: text,
+  path: about('The directory that is copied.', text),
+  key_fingerprint: about('It is null if the backup has no key.', v.nullable(text)),
+  accounts: flag,
+  pool_is_encrypted: flag,
+  variables: about(
+    "What the backup needs of the daemon's environment. The value of a secret is null.",
+    v.array(v.object({ name: text, value: v.nullable(text) })),
+  ),
+});
+export type Recovery = Infer<typeof recoverySchema>;
+
+export function neededVariables({ address, credentials }: TargetAccess, environment: NodeJS.ProcessEnv): Recovery['variables'] {
+  if (!address.startsWith('s3://')) return [];
+  const { profile, ca, endpoint = 'https:' } = parseStoreAddress(address);
+  const usesKeys = credentials === undefined && profile === undefined && Boolean(environment.AWS_SECRET_ACCESS_KEY);
+  const isNeeded = ({ name, value }: { name: string; value: string }): boolean => {
+    if (!name.startsWith('AWS_')) return ca === undefined && endpoint.startsWith('https:');
+    if (credentials !== undefined || usesKeys) return false;
+    return name.endsWith('_FILE') || (profile === undefined && (name === 'AWS_PROFILE' || value === 'false'));
+  };
+  const all = Object.entries(connectionVariables(environment)).map(([name, value]) => ({ name, value }));
+  return [...all.filter(isNeeded), ...(usesKeys ? [{ name: 'AWS_SECRET_ACCESS_KEY', value: null }] : [])];
+}
+
+export function recoveryOf(
+  { pool }: Host,
+  { target, path, accounts }: Pick<Backup, 'target' | 'path' | 'accounts'>,
+  slot = target.key?.slot,
+): Recovery {
+  return {
+    address: target.address,
+    path: shown(path),
+    key_fingerprint: slot === undefined ? null : slotFingerprint(slot),
+    accounts,
+    pool_is_encrypted: pool.keySlots !== undefined,
+    variables: neededVariables(target, process.env),
+  };
+}

@@ -1,0 +1,55 @@
+/** `ostraka backup change-key` and `test-key`. */
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { deriveSlotKey, slotFingerprint } from '../../../base/crypto/key-slots.js';
+import { refuse } from '../../../base/errors.js';
+import { normaliseTarget } from '../../../pool/backups/open-target.js';
+import { isSshAddress } from '../../../replication/ssh/address.js';
+import { readNewSecret } from '../../keys/read-secret.js';
+import { command, remoteCommand } from '../../shared/command.js';
+import { KEY_FILE, ownCredentials, unlock } from './places.js';
+import { printSheet } from './sheet.js';
+import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
+
+export const changeKey = remoteCommand('change-key', 'replace the key or passphrase of a backup', {
+  takes: { '<POOL>': 'the pool', '<BACKUP>': 'the backup', '--new-key-file <FILE>': 'the new key or passphrase; - means standard input' },
+  help: `
+The new key opens all points, and nothing is sent again. The old key is not
+needed. If the command is interrupted, keep both keys, and run it again.
+
+The data is not encrypted again. The old key and an old copy of the header still
+open everything, also later points. If both may have been stolen, make a new
+backup at another address.`,
+  examples: ['photos cloud --new-key-file new.key'],
+}).action(async (session, { backup: name, newKeyFile: file }) => {
+  const { output, pool } = session;
+  const { secret } = await readNewSecret(session, file, '--new-key-file', { directories: [] });
+  const slotKey = await deriveSlotKey(systemRandom, secret);
+  const { recovery, old_key_opens: oldKeyOpens } = await session.send({ verb: 'backup-change-key', name, slotKey });
+  output.line(`The new key opens all points of backup "${name}". Replace its recovery sheet.`);
+  if (oldKeyOpens)
+    output.warning(
+      'the old key still opens the backup, because the store does not let its header be deleted. A run deletes it once Object Lock and the credentials allow that.',
+    );
+  output.lines(['Anyone who has the old key and an old copy of the header can still read all points, also later ones.', '']);
+  output.result({ pool, name, old_key_opens: oldKeyOpens, recovery_sheet: printSheet(session, name, recovery) });
+  await warnOfKeyFile(session, file, recovery.address);
+});
+
+export const testKey = command('test-key', 'test whether a key opens a backup, and print its fingerprint', {
+  takes: { '--from <ADDRESS>': { about: 'a directory or an s3:// address', required: true, parse: normaliseTarget }, ...KEY_FILE },
+  help: `
+The command needs no pool, and reads only the backup's header. Compare the
+fingerprint with that on the recovery sheet.`,
+  examples: ['--from /mnt/usb/nas --backup-key-file key'],
+}).action(async (session, { from: address, backupKeyFile: file }) => {
+  if (isSshAddress(address)) refuse('EINVAL', 'a backup over ssh has no key');
+  const { readCurrentSlot, readStoreHeader } = await import('../../../replication/store/open-store.js');
+  const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
+  const key = await unlock(session, await readStoreHeader(options), file);
+  const fingerprint = slotFingerprint(key.slot ?? refuse('EINVAL', 'the backup at this address is not encrypted'));
+  const current = await readCurrentSlot(options, key);
+  const currentFingerprint = current === undefined ? null : slotFingerprint(current);
+  session.output.line(`The key opens the backup. Its fingerprint is ${fingerprint}.`);
+  warnOfReplacedKey(session, key, currentFingerprint);
+  session.output.result({ address, key_fingerprint: fingerprint, is_current: fingerprint === currentFingerprint });
+});
