@@ -65,7 +65,7 @@ export class Secret {
   }
 
   get #plainText(): string {
-    return this.isRandom ? '' : trimmed(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
+    return this.isRandom && this.recoveryKey === undefined ? '' : trimmed(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
   }
 
   /** Returns the secret without what pasting and editors add to text, or itself if it has none of that. New slots are made for this form. */

@@ -4,6 +4,7 @@
  */
 import { readlink } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
+import { type Cancel, systemClock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { probePath } from '../../base/native/native-fuse.js';
 import { mountTable } from './mount-table.js';
@@ -20,12 +21,12 @@ export interface PhysicalPath {
 }
 
 async function answers(mountpoint: string): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<undefined>((resolve) => (timer = setTimeout(resolve, PROBE_LIMIT_MS, undefined)));
+  let cancel: Cancel | undefined;
+  const late = new Promise<undefined>((resolve) => (cancel = systemClock.after(PROBE_LIMIT_MS, () => resolve(undefined))));
   try {
     return (await Promise.race([probePath(mountpoint), late])) !== undefined;
   } finally {
-    clearTimeout(timer);
+    cancel?.();
   }
 }
 

@@ -2,7 +2,7 @@
 import { ignoreFailure } from '../../base/errors.js';
 import type { KeySlot, SlotKey } from '../../base/crypto/key-slot-format.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import { DirectoryClient } from '../../disk/object/directory-client.js';
+import { DirectoryClient } from '../../disk/directory-client.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../disk/s3/versioned-client.js';
 import type { BackupStore, Point, StoreHeader, StoreKey, StoreOptions } from './api.js';

@@ -4,17 +4,17 @@ import { mkdir, mkdtemp, readdir, rename, rm, stat, symlink, writeFile } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { type Clock, systemClock, systemRandom } from '../../../src/base/async/clock.js';
-import { errnoNumber } from '../../../src/base/errors.js';
-import { KiB, MiB } from '../../../src/base/limits.js';
-import type { NativeIo } from '../../../src/base/native/native-io.js';
-import { HeldDirectory } from '../../../src/disk/device/held-directory.js';
-import { DirectoryClient } from '../../../src/disk/object/directory-client.js';
-import { DirectoryListing } from '../../../src/disk/object/directory-listing.js';
-import type { ListOptions, ObjectClient } from '../../../src/disk/object/object-client.js';
-import { noise } from '../../replication/store/support.js';
-import { run } from '../../support/run.js';
-import { ManualClock } from '../manual-clock.js';
+import { type Clock, systemClock, systemRandom } from '../../src/base/async/clock.js';
+import { errnoNumber } from '../../src/base/errors.js';
+import { KiB, MiB } from '../../src/base/limits.js';
+import type { NativeIo } from '../../src/base/native/native-io.js';
+import { HeldDirectory } from '../../src/disk/device/held-directory.js';
+import { DirectoryClient } from '../../src/disk/directory-client.js';
+import { DirectoryListing } from '../../src/disk/object/directory-listing.js';
+import type { ListOptions, ObjectClient } from '../../src/disk/object/object-client.js';
+import { noise } from '../replication/store/support.js';
+import { run } from '../support/run.js';
+import { ManualClock } from './manual-clock.js';
 
 async function setUp(t: Test, clock: Clock = systemClock) {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-directory-'));

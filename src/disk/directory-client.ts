@@ -7,14 +7,14 @@
  */
 import { Buffer } from 'node:buffer';
 import { basename, dirname } from 'node:path';
-import type { Clock, Random } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
-import { KiB, MiB } from '../../base/limits.js';
-import { checksum } from '../../base/native/checksums.js';
-import { HeldDirectory, isUnreadable } from '../device/held-directory.js';
-import type { VersionedClient, Versions, WriteOptions } from '../s3/versioned-client.js';
-import { DirectoryListing } from './directory-listing.js';
-import type { ListedPage, ListOptions } from './object-client.js';
+import type { Clock, Random } from '../base/async/clock.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../base/errors.js';
+import { KiB, MiB } from '../base/limits.js';
+import { checksum } from '../base/native/checksums.js';
+import { HeldDirectory, isUnreadable } from './device/held-directory.js';
+import type { VersionedClient, Versions, WriteOptions } from './s3/versioned-client.js';
+import { DirectoryListing } from './object/directory-listing.js';
+import type { ListedPage, ListOptions } from './object/object-client.js';
 
 const TEMPORARY = '.ostraka-partial';
 /** Writers that have deleted each other's files pause for a random time, which grows with each attempt. */
