@@ -121,6 +121,13 @@ groups:
         annotations:
           summary: 'Backup {{ $labels.backup }} of pool {{ $labels.pool }} has no recent good copy.'
           description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
+      - alert: OstrakaBackupDamaged
+        expr: ostraka_backup_damaged == 1 or ostraka_backup_at_risk == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Backup {{ $labels.backup }} of pool {{ $labels.pool }} is damaged or at risk.'
+          description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
       - alert: OstrakaBackupFailed
         expr: ostraka_backup_failed == 1
         for: 15m

@@ -74,3 +74,26 @@ export const RETENTION_MARGIN = 0.1;
 /** The problems that a check lists, and the damaged packs whose ranges it remembers. */
 export const PROBLEMS_MAX = 100;
 export const DAMAGED_PACKS_MAX = 100_000;
+/** A check names the missing files of this many points, the newest first. */
+export const NAMED_POINTS_MAX = 4;
+/** The damaged packs that a backup remembers from one check to the next, in one row of the index. */
+export const SUSPECTS_MAX = 1000;
+
+/** The default parity of new packs. */
+export const PARITY_PERCENT = 5;
+/** The copies of each record, and of each pack with nodes of trees. */
+export const METADATA_COPIES = 2;
+/** The packs that are read whole at a time, and the memory for the damaged ones that a reader keeps. */
+export const INSPECTIONS_MAX = 3;
+export const DAMAGED_CACHE_BYTES = 48 * MiB;
+/** No pack is larger, so the rest of a larger object is not read. */
+export const PACK_OBJECT_BYTES_MAX = 128 * MiB;
+/** The ranges of files that a repair collects in one scan of the trees, about 20 MiB. */
+export const REPAIR_PIECES_MAX = 100_000;
+
+/** A transfer outlasts the restart of a router or a server. Its pauses double from the first value to the second. */
+export const OUTAGE_MS_MAX = 600_000;
+export const RETRY_PAUSE_MS_MIN = 500;
+export const RETRY_PAUSE_MS_MAX = 15_000;
+/** An object counts as unreadable once the store has failed on it this often in a row, while it has served others in between. */
+export const UNREADABLE_ROUNDS = 5;

@@ -51,9 +51,10 @@ const definitionOperations = [
     request: { name: text, from: about('The number of points to skip.', v.optional(integer(0), 0)) },
     answer: v.object({ items: v.array(pointReportSchema), next: about('The `from` of the next page.', v.nullable(count)) }),
     async run({ backups }, { name, from }, { connection }) {
-      const { target } = await backups.definitions.get(name);
+      const { target, damage } = await backups.definitions.get(name);
       const all = await backups.perform(connection, (work) => backups.withTarget(target, undefined, work, (opened) => opened.points()));
-      return { items: all.slice(from, from + POINTS_MAX), next: all.length > from + POINTS_MAX ? from + POINTS_MAX : null };
+      const items = all.slice(from, from + POINTS_MAX).map((each) => ({ ...each, damaged: damage?.points.includes(each.point) === true }));
+      return { items, next: all.length > from + POINTS_MAX ? from + POINTS_MAX : null };
     },
   }),
 ];
@@ -81,15 +82,32 @@ const transferOperations = [
     run: (host, { name, ...how }, { connection }) =>
       TransferTask.begin(host, connection, async (work) => ({ checked: await host.backups.check(name, how, work) })),
   }),
+  operation({
+    name: 'backup-forget',
+    summary: "Remove points in time from a backup's store",
+    access: 'named',
+    changes: true,
+    request: {
+      name: text,
+      points: about('Their numbers, or `damaged` for those that do not restore completely.', v.union([texts, v.literal('damaged')])),
+    },
+    ...transfer,
+    audit: { fields: ['name', 'points'], answer: ['outcome'] },
+    run: (host, { name, points }, { connection }) =>
+      TransferTask.begin(host, connection, async (work) => {
+        const { expired, notes } = await host.backups.forget(name, points, work);
+        return { forgot: { removed_points: expired, notes } };
+      }),
+  }),
   ...restoreOperations.map((each) => Object.assign(each, { extraScope: directoryScope })),
   operation({
     name: 'backup-more',
     summary: 'Fetch the progress or the outcome of a run, a check or a restore',
     access: 'token',
     changes: false,
-    request: {},
+    request: { incomplete: about('Returns an outcome that lacks some files, which is otherwise an error.', v.optional(flag)) },
     ...transfer,
-    run: (_host, _, { connection }) => TransferTask.of(connection).page(),
+    run: (_host, { incomplete = false }, { connection }) => TransferTask.of(connection).page(incomplete),
   }),
   operation({
     name: 'backup-promote',

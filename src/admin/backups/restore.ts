@@ -20,6 +20,7 @@ export const restoreOperations = [
       path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
       at: about('Seconds since 1970. The default is the newest point.', v.optional(integer(0, SECONDS_MAX))),
       point: about('A point as `backup-points` names it.', v.optional(text)),
+      source: about('The start of the id of the pool whose points count. With `name`, the default is this pool.', v.optional(text)),
     },
     ...transfer,
     audit: { fields: ['name', 'address', 'into', 'path', 'at', 'point', 'accounts'], answer: ['outcome'] },
@@ -29,7 +30,9 @@ export const restoreOperations = [
       if ((name === undefined) === (from === undefined)) refuse('EINVAL', 'the request needs either "name" or "address"');
       const access =
         name === undefined ? { ...request, address: normaliseTarget(from ?? '') } : (await backups.definitions.get(name)).target;
-      const options = { ...request, into: namesOf(request.into), path: namesOf(request.path) };
+      const own = name !== undefined &&
+        request.source === undefined && { source: backups.site.id, lastState: (await backups.definitions.get(name)).lastState };
+      const options = { ...request, ...own, into: namesOf(request.into), path: namesOf(request.path) };
       const { restore } = await import('../../pool/backups/restore.js');
       return TransferTask.begin(host, connection, async (work) => ({
         received: await backups.withTarget(access, request.limit, work, (target) => restore(backups.site, target, options, work)),

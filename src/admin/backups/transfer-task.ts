@@ -5,8 +5,9 @@
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
-import { about, flag, type Infer } from '../../base/data/schemas.js';
+import { about, count, flag, type Infer, texts } from '../../base/data/schemas.js';
 import { asOperatingError, type OperatingError, refuse } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { transferProgressSchema } from '../../pool/backups/backup-report.js';
 import type { BackupService } from '../../pool/backups/backup-service.js';
 import { Meter } from '../../pool/backups/meter.js';
@@ -23,6 +24,7 @@ const outcomeSchema = v.object({
   received: v.optional(results.receiveResultSchema),
   ran: v.optional(results.runResultSchema),
   checked: v.optional(results.checkResultSchema),
+  forgot: v.optional(v.object({ removed_points: count, notes: texts })),
   served: v.optional(results.serveResultSchema),
 });
 export type Outcome = Infer<typeof outcomeSchema>;
@@ -83,10 +85,17 @@ export class TransferTask {
     return tasks.get(connection) ?? refuse('EINVAL', 'this connection has started no transfer');
   }
 
-  /** @throws the error of the work */
-  async page(): Promise<TransferPage> {
+  /** @throws the error of the work. A caller that does not know the field `incomplete` must not take such an outcome for a success. */
+  async page(takesIncomplete: boolean): Promise<TransferPage> {
     await this.#until(() => false);
     if (this.#end !== undefined && 'failure' in this.#end) throw this.#end.failure;
+    const { sent, received, ran } = this.#end?.outcome ?? {};
+    const incomplete = (sent ?? received ?? ran)?.incomplete;
+    if (incomplete !== undefined && !takesIncomplete)
+      refuse(
+        results.INCOMPLETE,
+        `all but ${plural(incomplete.count, 'file')} arrived whole: ${incomplete.paths.map((path) => JSON.stringify(path)).join(', ')}`,
+      );
     return { progress: this.#meter.report(), done: this.#end !== undefined, outcome: this.#end?.outcome ?? null };
   }
 

@@ -54,12 +54,14 @@ export function uploadsText(uploads: UploadsSummary | undefined): string | undef
 
 function backupText({ colours }: Output, backup: BackupReport): string {
   const { name, last_good: good, last_failure: failure, every_seconds: every, running } = backup;
-  const age = good === null ? 'no copy yet' : `last good copy ${formatSince(good.at)}`;
+  const age = good === null ? (!backup.damage ? 'no copy yet' : 'no good copy') : `last good copy ${formatSince(good.at)}`;
   return present(
     `${name}: ${backup.overdue ? colours.red(`overdue, ${age}`) : age}`,
     every === null ? 'runs on request' : `runs every ${spanText(every)}`,
     running !== null && progressText(running),
     failure !== null && colours.yellow(`failed ${formatSince(failure.at)}: ${failure.message}`),
+    !!backup.damage && colours.red('damaged'),
+    good !== null && (!backup.verified_at ? 'not all read back yet' : `all read back ${formatSince(backup.verified_at)}`),
   ).join('; ');
 }
 

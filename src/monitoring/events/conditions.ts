@@ -5,7 +5,7 @@
 import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import { overdueText } from '../api/copies-text.js';
+import { damagedText, overdueText, riskText } from '../api/copies-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
 import { behindText, refusedText } from '../api/targets-text.js';
 import { diskName, isAboutDisk } from '../health/verdict.js';
@@ -117,25 +117,32 @@ function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }
   found.set('scrub', isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS });
 }
 
-/** The keys of these troubles continue with a colon and the name of the backup. */
-const [BACKUP_OVERDUE, BACKUP_FAILED] = ['backup-overdue', 'backup-failed'];
+/** The troubles of a backup, with the words for their ends. Their keys continue with a colon and the name of the backup. */
+const BACKUP_TROUBLES = new Map([
+  ['backup-overdue', 'is no longer overdue'],
+  ['backup-failed', 'has made a good copy again'],
+  ['backup-damaged', 'is no longer damaged'],
+  ['backup-at-risk', 'is no longer known to be at risk'],
+]);
 const REPLICA_FAILED = 'replica-failed';
 
 function addCopies(found: Conditions, status: StatusReport, state: EventState, now: number): void {
   const { backups, replicas } = status;
   if (!backups || !replicas) {
     for (const key of Object.keys(state.troubles))
-      if ([BACKUP_OVERDUE, BACKUP_FAILED, REPLICA_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
+      if ([...BACKUP_TROUBLES.keys(), REPLICA_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
     return;
   }
   for (const backup of backups) {
     const { name, overdue, last_failure: failure } = backup;
     const cause = failure === null ? '' : withoutNames(status, failure.message).replace(/\.?$/, '.');
     // A pool that has just been opened gets the time to make a copy, and a failed run to be retried.
-    const warn = (kind: string, message: string): unknown =>
-      found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
-    if (overdue) warn(BACKUP_OVERDUE, overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
-    if (failure !== null) warn(BACKUP_FAILED, `Backup "${name}" has failed: ${cause}`);
+    const warn = (kind: string, message: string | undefined, settleMs = SLOW_SETTLE_MS): unknown =>
+      message && found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs });
+    warn('backup-damaged', damagedText(backup, status.pool), 0);
+    warn('backup-at-risk', riskText(backup, true), 0);
+    if (overdue) warn('backup-overdue', overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
+    if (failure !== null) warn('backup-failed', `Backup "${name}" has failed: ${cause}`);
   }
   const stuck = replicas.flatMap(({ path, failure }) => (failure === null ? [] : withoutNames(status, `"${path}": ${failure}`)));
   const message = `Received changes cannot be applied, so a replica still shows its old state: ${stuck.join('; ')}.`;
@@ -178,8 +185,8 @@ export function conditionsOf(status: StatusReport, state: EventState, now: numbe
 /** Words the end of the trouble with this key. */
 export function endingOf(key: string, trouble: EventState['troubles'][string], status: StatusReport): Pick<NewEvent, 'kind' | 'message'> {
   const [topic, id] = key.split(':');
-  if (topic === BACKUP_OVERDUE || topic === BACKUP_FAILED) {
-    const outcome = topic === BACKUP_OVERDUE ? 'is no longer overdue' : 'has made a good copy again';
+  const outcome = BACKUP_TROUBLES.get(topic ?? '');
+  if (outcome !== undefined) {
     return {
       kind: 'resolved',
       message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.`,

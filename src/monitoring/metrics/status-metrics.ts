@@ -110,7 +110,10 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   perBackup('last_sent_bytes', 'What the last good run has sent.', (each) => each.last_good?.sent_bytes);
   perBackup('interval_seconds', 'The time between the scheduled runs of a backup.', (each) => each.every_seconds);
   perBackup('overdue', 'Whether the last good copy is older than two intervals.', (each) => each.overdue);
-  perBackup('failed', 'Whether the last run of a backup has failed.', (each) => each.last_failure !== null);
+  perBackup('failed', 'Whether the last run or check of a backup has failed.', (each) => each.last_failure !== null);
+  perBackup('damaged', 'Whether a backup has damage that is not repaired.', (each) => !!each.damage);
+  perBackup('at_risk', "Whether a setting of a backup's bucket will harm it.", (each) => !!each.risks?.some(({ certain }) => certain));
+  perBackup('verified_timestamp_seconds', 'When the whole backup was last read back, or 0.', (each) => each.verified_at ?? 0);
   perBackup('running', 'Whether a backup is running.', (each) => each.running !== null);
   perBackup('progress_ratio', 'The part of the present step that is done.', (each) => each.running?.fraction);
   // The path of a replica is the name of a file, so it cannot be a label.

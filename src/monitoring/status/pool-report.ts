@@ -22,7 +22,7 @@ import { shareRisks } from '../../pool/secrets/share-risks.js';
 import type { TargetReport } from '../../pool/targets/target-report.js';
 import { votersOf } from '../../quorum/change-membership.js';
 import { compressionReport } from '../api/compression-report.js';
-import { overdueText } from '../api/copies-text.js';
+import { backupWarnings, overdueText } from '../api/copies-text.js';
 import type { FrontEndReport } from '../api/front-end-report.js';
 import type { S3Report } from '../api/server-report.js';
 import {
@@ -131,7 +131,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     problems,
     disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
     warnings,
-    messages: [...problems.map(({ message }) => message), ...copyNotes(copies), ...targetNotes(options.targets), ...remarks],
+    messages: [...problems.map(({ message }) => message), ...copyNotes(copies, options.name), ...targetNotes(options.targets), ...remarks],
     code: formatCode(pool.namespace.classes.defined.get()),
     ...classes.status,
     mountpoint: mountpoint ?? null,
@@ -208,8 +208,11 @@ async function loanNotes({ index, namespace }: Pool, lostBlobs: number): Promise
   return found;
 }
 
-function copyNotes(copies: CopiesReport | undefined): string[] {
-  return (copies?.backups ?? []).filter(({ overdue }) => overdue).map((backup) => overdueText(backup, systemClock.now().seconds));
+function copyNotes(copies: CopiesReport | undefined, pool: string): string[] {
+  return (copies?.backups ?? []).flatMap((backup) => [
+    ...(backup.overdue ? [overdueText(backup, systemClock.now().seconds)] : []),
+    ...backupWarnings(backup, pool),
+  ]);
 }
 
 function troublesOf(options: ReportOptions): StatusReport['troubles'] {

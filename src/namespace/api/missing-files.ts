@@ -17,7 +17,13 @@ const missingFileSchema = v.object({
 export type MissingFile = Infer<typeof missingFileSchema>;
 
 /** `count` includes the files for which the list has no room. */
-export const missingFilesSchema = v.object({ files: v.array(missingFileSchema), count: integer(0) });
+export const missingFilesSchema = v.object({
+  files: v.pipe(
+    v.array(missingFileSchema),
+    v.check((files) => JSON.stringify(files).length <= 2 * LISTED_BYTES_MAX),
+  ),
+  count: integer(0),
+});
 export type MissingFiles = Infer<typeof missingFilesSchema>;
 
 export const NO_FILES: MissingFiles = { files: [], count: 0 };

@@ -2,33 +2,47 @@
  * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It takes no snapshot
  * before the target has answered, so an absent target costs the pool nothing but the base.
  */
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
-import type { KeptState } from '../../namespace/api/replicas.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { type MissingFiles, NO_FILES } from '../../namespace/api/missing-files.js';
+import type { KeptState, PoolOutgoing } from '../../namespace/api/replicas.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { pump } from '../../replication/pump.js';
 import { isSshAddress } from '../../replication/ssh/address.js';
 import { timeName } from '../jobs/snapshot-schedule.js';
+import { damageRemedy, damageText } from './damage-text.js';
 import type { Backup, Definitions } from './definitions.js';
-import type { RunResult } from './results.js';
+import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Delivery, Target } from './target.js';
+import { Verification } from './verification.js';
 
-/** After these errors, a later run would fail in the same way for as long as it resumed the same snapshot. */
-const MAY_PERSIST: readonly string[] = ['ENOSPC', 'EDQUOT', 'EIO'];
+/** An interrupted transfer that does not fit is dropped once the present files need less than this share of its room. */
+const SMALLER_SHARE = 0.9;
+/** A run makes this many copies at most: the changes, then what the target turns out to lack, and then the whole tree. */
+const COPIES_MAX = 3;
 
 export class BackupRun {
   readonly #notes = new Set<string>();
+  readonly #verification: Verification;
   #expired = 0;
-  #own: Backup['snapshots'];
+  #repaired = 0;
 
   constructor(
     private readonly site: Site,
-    private readonly definitions: Definitions,
-    private readonly backup: Backup,
+    definitions: Pick<Definitions, 'update'>,
+    backup: Backup,
     private readonly target: Target,
     private readonly work: Work & { readonly force: boolean },
   ) {
-    this.#own = backup.snapshots;
+    this.#verification = new Verification(site, target, backup, (fields) => definitions.update(backup.name, fields));
+  }
+
+  private get backup(): Backup {
+    return this.#verification.backup;
+  }
+
+  get #own(): Backup['snapshots'] {
+    return this.backup.snapshots;
   }
 
   async run(): Promise<RunResult> {
@@ -36,18 +50,76 @@ export class BackupRun {
     const states = await site.states(backup.path);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await target.standing(states, own, work.force);
-    let base = backup.startsOver === true ? undefined : standing.base;
+    let base = this.#usable(standing.base);
     const canResume = interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
     const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
     await this.#dropExcept(base?.snapshot, pending?.snapshot);
-    if (pending !== undefined) {
-      await this.#send(pending.snapshot, interrupted?.base === undefined ? undefined : base);
-      base = pending;
+    const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
+    if (resumed) base = this.#usable(pending);
+    for (let copies = 1; ; copies++) {
+      const [snapshot, before] = [await this.#takeSnapshot(), this.#missingOf(base)];
+      const { kept, isFull, unreadable } = await this.#send(snapshot, base);
+      const { damage, missing = NO_FILES, startsOver } = this.backup;
+      // The list had no room for all, and some of its files can be read again.
+      const needsWhole = startsOver === true || (before.count > before.files.length && missing.count < before.count);
+      const canImprove = needsWhole || missing.count === 0 || (!isFull && missing.count > Math.max(before.count, unreadable));
+      if (damage?.newest !== true || !canImprove || copies === COPIES_MAX) return this.#result(snapshot, isFull, resumed);
+      base = needsWhole ? undefined : kept;
     }
-    const snapshot = await this.#takeSnapshot();
-    const isFull = await this.#send(snapshot, base);
-    const copied = { snapshot: snapshot.name, at: snapshot.created.seconds, sent_bytes: target.sentBytes, is_full: isFull };
-    return { ...copied, resumed: pending !== undefined, expired_points: this.#expired, notes: [...this.#notes] };
+  }
+
+  #usable(base: KeptState | undefined): KeptState | undefined {
+    return this.backup.startsOver === true && base?.state.id === this.backup.lastState ? undefined : base;
+  }
+
+  #missingOf(base: KeptState | undefined): MissingFiles {
+    return (base?.state.id === this.backup.lastState && this.backup.missing) || NO_FILES;
+  }
+
+  async #result({ name, created }: Snapshot, isFull: boolean, resumed: boolean): Promise<RunResult> {
+    const { backup } = this;
+    const { damage, missing, risks = [] } = backup;
+    const lacks = incompleteOf(backup.path, [missing]);
+    if (damage?.newest === true && lacks.incomplete === undefined)
+      refuse('EBADMSG', 'the target does not return the copy that it has accepted', '"ostraka backup check" has the details.');
+    if (damage?.newest === false)
+      this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
+    for (const { message } of risks) this.#notes.add(message);
+    const lastFailure = damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
+    await this.#verification.update({ lastFailure, checkFailed: undefined });
+    const copied = { snapshot: name, at: created.seconds, sent_bytes: this.target.sentBytes, is_full: isFull, resumed };
+    return { ...copied, ...lacks, expired_points: this.#expired, repaired_objects: this.#repaired, notes: [...this.#notes] };
+  }
+
+  /** Completes an interrupted transfer. Returns false if it would only stand in the way of the present files. */
+  async #resume(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
+    try {
+      await this.#send(pending, base, true);
+      return true;
+    } catch (thrown) {
+      const isTooLarge = isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT');
+      if (isErrno(thrown, 'ESTALE') || (isTooLarge && (await this.#hasShrunk(pending, base).catch(ignoreFailure)))) return false;
+      throw thrown;
+    }
+  }
+
+  async #hasShrunk(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
+    const bytesOf = async (snapshot: Snapshot): Promise<number> =>
+      (await (await this.#outgoing(snapshot, base)).measure(this.work.signal)).bytes;
+    const hasShrunk = (await bytesOf(await this.#takeSnapshot())) < SMALLER_SHARE * (await bytesOf(pending));
+    await this.#dropExcept(base?.snapshot, pending);
+    return hasShrunk;
+  }
+
+  #outgoing(snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
+    const { site, backup } = this;
+    return site.replicas.outgoing({
+      pool: site.id,
+      snapshot,
+      path: stored(backup.path),
+      since: base?.snapshot,
+      missing: this.#missingOf(base),
+    });
   }
 
   #isOwn(snapshot: Snapshot): boolean {
@@ -55,7 +127,7 @@ export class BackupRun {
   }
 
   async #record(snapshots: Backup['snapshots']): Promise<void> {
-    await this.definitions.update(this.backup.name, { snapshots: (this.#own = snapshots) });
+    await this.#verification.update({ snapshots });
   }
 
   /** The snapshot does not belong to the snapshot schedule, which therefore never deletes it. */
@@ -79,42 +151,52 @@ export class BackupRun {
     if (left.length < this.#own.length) await this.#record(left);
   }
 
-  /** Sends a snapshot, records the success, and frees what is no longer needed. Returns true if it has sent the whole tree. */
-  async #send(snapshot: Snapshot, base: KeptState | undefined): Promise<boolean> {
+  /** Sends a snapshot, verifies the copy, and frees what is no longer needed. `unreadable` counts the files that the pool could not read. */
+  async #send(
+    snapshot: Snapshot,
+    base: KeptState | undefined,
+    isResumed = false,
+  ): Promise<{ kept: KeptState; isFull: boolean; unreadable: number }> {
     const { site, backup, target, work } = this;
-    const tree = { pool: site.id, snapshot, path: stored(backup.path) };
     // The directory may have been replaced since the base.
-    const increment = base && (await site.replicas.outgoing({ ...tree, since: base.snapshot }).catch(ignoreFailure));
-    const outgoing = increment ?? (await site.replicas.outgoing(tree));
-    if (!(await site.states(backup.path)).some((kept) => kept.snapshot.id === snapshot.id))
-      throw new OperatingError('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
+    const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
+    const outgoing = increment ?? (await this.#outgoing(snapshot));
+    const kept =
+      (await site.states(backup.path)).find((each) => each.snapshot.id === snapshot.id) ??
+      refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
     const { transfer } = outgoing;
     // A replica has no changes of its own to return, and must not make its source read-only.
-    const isReturn = base?.isReceived === true && (await site.replicas.at(tree.path)) === undefined;
+    const isReturn = base?.isReceived === true && (await site.replicas.at(stored(backup.path))) === undefined;
     const delivery: Delivery = {
       ...{ transfer, force: work.force, isReturn, expiresOthers: backup.expiresOthers },
       accounts: backup.accounts ? await this.#accounts() : undefined,
       keep: site.pool.undecided ? undefined : backup.keep,
     };
     const sentBefore = target.sentBytes;
+    let { missing } = outgoing;
     try {
-      this.#count(await pump(outgoing, await target.incoming(delivery), 'sending', work));
+      const delivered = await pump(outgoing, await target.incoming(delivery), 'sending', work);
+      this.#count(delivered);
+      missing = delivered.missing ?? missing;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       // A store may have the base from another pool, or of a directory that was replaced.
-      if (error.code === 'ESTALE' && increment !== undefined && !isSshAddress(backup.target.address))
+      if (error.code === 'ESTALE' && increment !== undefined && !isResumed && !isSshAddress(backup.target.address))
         return this.#send(snapshot, undefined);
       // A lower --keep is the way to make room.
       if (error.code === 'ENOSPC') await this.#expire(delivery).catch(ignoreFailure);
       // The target has published the state, and only its answer was lost.
-      if (error.code !== 'EALREADY') throw explained(error, snapshot);
+      if (error.code !== 'EALREADY') throw error;
     }
     const times = { at: snapshot.created.seconds, finished_at: site.clock.now().seconds };
-    const lastGood = { ...times, sent_bytes: target.sentBytes - sentBefore, is_full: increment === undefined };
-    await this.definitions.update(backup.name, { lastGood, lastState: transfer.target.id, lastFailure: undefined, startsOver: undefined });
+    const report = { ...times, sent_bytes: target.sentBytes - sentBefore, is_full: increment === undefined };
+    const older = base && (await this.#outgoing(base.snapshot).catch(ignoreFailure));
+    const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
+    work.gauge.begin('checking');
+    this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
     await this.#dropExcept(snapshot);
     await this.#expire(delivery);
-    return increment === undefined;
+    return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
   }
 
   /** Lost secrets must not hold up the files. */
@@ -129,10 +211,11 @@ export class BackupRun {
     if (this.site.pool.undecided) return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
     this.work.gauge.begin('expiring');
     try {
-      this.#count(await this.target.expire(delivery));
+      this.#count(await this.target.expire(delivery, this.backup.goodState));
+      await this.#verification.afterExpiry();
     } catch (thrown) {
       const { code, message, hint } = asOperatingError(thrown);
-      throw new OperatingError(code, `the copy is complete, but older points could not expire: ${message}`, { hint });
+      throw new OperatingError(code, `the copy has arrived, but older points could not expire: ${message}`, { hint });
     }
   }
 
@@ -140,12 +223,6 @@ export class BackupRun {
     this.#expired += expired;
     for (const note of notes) this.#notes.add(note);
   }
-}
-
-function explained(error: OperatingError, { name }: Snapshot): OperatingError {
-  if (!MAY_PERSIST.includes(error.code)) return error;
-  const hint = `${error.hint ?? ''} The next run continues the transfer. To send the present files instead, delete the snapshot "${name}".`;
-  return new OperatingError(error.code, error.message, { hint: hint.trim(), disk: error.disk, path: error.path });
 }
 
 /** Deletes a backup's snapshots, except the given ones, and returns those that are left. */

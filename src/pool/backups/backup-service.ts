@@ -14,10 +14,11 @@ import { BackupRun, dropOwnSnapshots } from './backup-run.js';
 import { type Backup, checkBackupName, Definitions, noSuchBackup, type TargetAccess } from './definitions.js';
 import { Meter } from './meter.js';
 import { targetsOverlap, withTarget } from './open-target.js';
-import { backupReport, replicaReport } from './reports.js';
-import type { CheckResult, RunResult } from './results.js';
+import { backupReport, checkResult, replicaReport } from './reports.js';
+import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
-import type { Target } from './target.js';
+import type { Delivered, Target, TargetOptions } from './target.js';
+import { Verification } from './verification.js';
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. */
 const POLL_MS = 5000;
@@ -27,6 +28,8 @@ const [RETRY_MS, RETRY_MS_MAX] = [15_000, 900_000];
 const SCHEDULED_RUNS_MAX = 2;
 /** A stored failure is cut to this length. */
 const MESSAGE_CHARACTERS_MAX = 2000;
+/** If a store cannot be opened for one of these reasons, its address has answered without the backup. */
+const STORE_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBADMSG', 'ENOTEMPTY'];
 
 export type Settings = Pick<
   Backup,
@@ -38,11 +41,11 @@ interface Performance extends Work {
 }
 
 /** A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour. */
-function isDue({ everySeconds, lastGood, lastFailure }: Backup, nowSeconds: number): boolean {
+function isDue({ everySeconds, lastGood, lastRunSeconds = lastGood?.at, lastFailure, damage }: Backup, nowSeconds: number): boolean {
   if (everySeconds === undefined) return false;
-  return (
-    lastGood === undefined || lastFailure !== undefined || Math.floor(nowSeconds / everySeconds) !== Math.floor(lastGood.at / everySeconds)
-  );
+  // A retry would not find the files that the pool cannot read.
+  const needsRetry = lastFailure === undefined ? damage?.newest === true : lastFailure.code !== INCOMPLETE;
+  return lastRunSeconds === undefined || needsRetry || Math.floor(nowSeconds / everySeconds) !== Math.floor(lastRunSeconds / everySeconds);
 }
 
 export class BackupService implements CopiesReporter {
@@ -122,7 +125,12 @@ export class BackupService implements CopiesReporter {
     return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(replicaReport) };
   }
 
-  withTarget<T>(access: TargetAccess, limit: number | undefined, work: Work, use: (target: Target) => Promise<T>): Promise<T> {
+  withTarget<T>(
+    access: TargetAccess,
+    limit: number | undefined,
+    work: Omit<TargetOptions, 'random'>,
+    use: (target: Target) => Promise<T>,
+  ): Promise<T> {
     return withTarget(access, { ...work, random: this.site.random, limit }, use);
   }
 
@@ -197,9 +205,17 @@ export class BackupService implements CopiesReporter {
     const { site, definitions } = this;
     return this.#own(name, work, false, async () => {
       const backup = await definitions.get(name);
+      let isOpen = false;
       try {
-        const run = (target: Target): Promise<RunResult> => new BackupRun(site, definitions, backup, target, { ...work, force }).run();
-        const result = await this.withTarget(backup.target, backup.limit, work, run);
+        const result = await this.withTarget(
+          backup.target,
+          backup.limit,
+          { ...work, parityPercent: backup.parityPercent },
+          async (target) => {
+            isOpen = true;
+            return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force }).run();
+          },
+        );
         this.#retries.delete(name);
         site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
         return result;
@@ -209,26 +225,71 @@ export class BackupService implements CopiesReporter {
         const pauseMs = Math.min(RETRY_MS_MAX, 2 * (this.#retries.get(name)?.pauseMs ?? RETRY_MS / 2));
         this.#retries.set(name, { pauseMs, atMs: site.clock.monotonicMs() + Math.min(pauseMs, 1000 * (backup.everySeconds ?? Infinity)) });
         site.log('error', `a backup has failed: ${message}`, { name, code });
-        const lastFailure = { at: site.clock.now().seconds, code, message: message.slice(0, MESSAGE_CHARACTERS_MAX) };
-        await definitions.update(name, { lastFailure }).catch(ignoreFailure);
+        await this.#recordFailure(backup, { code, message }, isOpen, false);
         throw thrown;
       }
     });
   }
 
-  check(name: string, how: Parameters<Target['check']>[0], work: Performance): Promise<CheckResult> {
+  /** @param isOpen the target has answered with this backup's store */
+  async #recordFailure(
+    backup: Backup,
+    { code, message }: Pick<OperatingError, 'code' | 'message'>,
+    isOpen: boolean,
+    isCheck: boolean,
+  ): Promise<void> {
+    const at = this.site.clock.now().seconds;
+    const isGone = !isOpen && STORE_IS_GONE.includes(code) && backup.lastState !== undefined;
+    const fields = {
+      lastFailure: { at, code, message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX) },
+      checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),
+      ...(isGone && { lastGood: undefined, damage: { at, newest: true, files: null, points: [], unrepaired_objects: 0 } }),
+    };
+    await this.definitions.update(backup.name, fields).catch(ignoreFailure);
+  }
+
+  /** A pool that is read-only can check its backup too, but keeps no record of it. */
+  #verification(backup: Backup, target: Target): Verification {
+    return new Verification(this.site, target, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
+  }
+
+  check(name: string, how: Parameters<Verification['onRequest']>[0], work: Performance): Promise<CheckResult> {
     return this.#own(name, work, false, async () => {
-      const { target, limit, lastState } = await this.definitions.get(name);
-      return this.withTarget(target, limit, work, async (opened) => {
-        const points = await opened.points();
+      const backup = await this.definitions.get(name);
+      let isOpen = false;
+      return this.withTarget(backup.target, backup.limit, { ...work, parityPercent: backup.parityPercent }, async (target) => {
+        isOpen = true;
         work.gauge.begin('checking');
-        const { isNewestDamaged, ...checked } = await opened.check(how);
-        // Another pool also lists its own snapshots of a directory, but checks only what it has received.
-        const problems = points.length === 0 || checked.points === 0 ? ['The target has no point in time.'] : [];
-        if (lastState !== undefined && !points.some(({ state }) => state === lastState))
-          problems.push('The target lacks the last copy that this backup has made.');
-        if (isNewestDamaged) await this.definitions.update(name, { startsOver: true }).catch(ignoreFailure);
-        return { ...checked, problems: [...problems, ...checked.problems] };
+        const verification = this.#verification(backup, target);
+        const verdict = await verification.onRequest(how);
+        if (backup.checkFailed === true) await verification.update({ lastFailure: undefined, checkFailed: undefined });
+        return checkResult(backup, verdict);
+      }).catch(async (thrown: unknown) => {
+        if (!work.signal.aborted) await this.#recordFailure(backup, asOperatingError(thrown), isOpen, true);
+        throw thrown;
+      });
+    });
+  }
+
+  /** Removes points from a backup's store. The last copy and the last good one stay. */
+  forget(name: string, named: readonly string[] | 'damaged', work: Performance): Promise<Delivered> {
+    return this.#own(name, work, false, async () => {
+      const backup = await this.definitions.get(name);
+      return this.withTarget(backup.target, backup.limit, { ...work, parityPercent: backup.parityPercent }, async (target) => {
+        if (target.forget === undefined)
+          refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
+        if (this.site.pool.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+        const verification = this.#verification(backup, target);
+        // What was missing at the last check may be back.
+        const { damaged } = await verification.onRequest({ latest: false, quick: true });
+        const { lastState, goodState } = verification.backup;
+        const kept = (await target.points()).filter(({ state }) => state === lastState || state === goodState).map(({ point }) => point);
+        const points = named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
+        if (points.some((point) => kept.includes(point)))
+          refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
+        const result = await target.forget(points);
+        await verification.afterExpiry();
+        return result;
       });
     });
   }

@@ -6,13 +6,14 @@ import { count, flag, type Infer, integer, text, texts } from '../../base/data/s
 import { isErrno, refuse } from '../../base/errors.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { BACKUP_PREFIX, backupKey, backupRange, decodeSetting, encodeSetting, parseSettingKey } from '../../index/schema/pool-rows.js';
+import { missingFilesSchema } from '../../namespace/api/missing-files.js';
 import type { BackupScope } from '../../namespace/ranges/bucket-backups.js';
 import { isSshAddress } from '../../replication/ssh/address.js';
-import { storeKeySchema } from '../../replication/store/api.js';
+import { findingsSchema, storeKeySchema } from '../../replication/store/api.js';
 import { PERIODS } from '../jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../limits.js';
 import { sealedTarget } from '../secrets/plain-rows.js';
-import { failureSchema, goodCopySchema } from './backup-report.js';
+import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backup-report.js';
 
 export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
 
@@ -44,8 +45,20 @@ const backupSchema = v.looseObject({
   /** The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id afterwards. */
   snapshots: v.array(v.object({ name: text, id: v.optional(count) })),
   lastGood: v.optional(goodCopySchema),
-  /** The id of the state that the last good run copied. */
+  /** The id of the last state that was found complete. It does not expire. */
+  goodState: v.optional(text),
+  /** The id and the time of the state that was copied last, and what the target lacks of it. */
   lastState: v.optional(text),
+  lastRunSeconds: v.optional(count),
+  missing: v.optional(missingFilesSchema),
+  damage: v.optional(damageSchema),
+  risks: v.optional(v.array(riskSchema)),
+  findings: v.optional(findingsSchema),
+  /** When everything was last read back, and the start and the progress of the next round. */
+  verifiedSeconds: v.optional(count),
+  verifying: v.optional(v.object({ since: count, share: v.number() })),
+  /** `lastFailure` is that of a check. */
+  checkFailed: v.optional(flag),
   lastFailure: v.optional(failureSchema),
   /** The next copy must not rely on the last, which a check has found damaged. */
   startsOver: v.optional(flag),

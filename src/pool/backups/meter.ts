@@ -1,5 +1,6 @@
 /** Measures how far the present step of a transfer has come, and estimates the time that is left. */
 import type { Clock } from '../../base/async/clock.js';
+import type { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
 import { Progress } from '../../durability/jobs/progress.js';
 import type { Amount, Gauge, Step } from '../../replication/pump.js';
@@ -20,12 +21,17 @@ export class Meter implements Gauge {
   #isMirror = false;
   #doneBytes = 0;
   #totalBytes: number | null = null;
+  #retrying: string | null = null;
 
   constructor(private readonly clock: Clock) {
     this.#progress = new Progress(clock);
   }
 
+  /** Shows why the transfer waits, until it moves again. */
+  readonly onRetry = ({ message }: OperatingError): void => void (this.#retrying = message);
+
   begin(step: Step): void {
+    this.#retrying = null;
     if (step === 'sending' || step === 'receiving' || step === 'checking') [this.#doneBytes, this.#totalBytes] = [0, null];
     [this.#step, this.#progress, this.#isMirror] = [step, new Progress(this.clock), false];
   }
@@ -35,12 +41,14 @@ export class Meter implements Gauge {
   }
 
   advance(done: Amount): void {
+    this.#retrying = null;
     if (this.#isMirror) return;
     this.#doneBytes += done.bytes;
     this.#progress.advance(weightOf(done));
   }
 
   reach(fraction: number): void {
+    this.#retrying = null;
     this.#progress.totalBytes = WHOLE;
     this.#progress.advance(fraction * WHOLE - this.#progress.doneBytes);
   }
@@ -57,6 +65,13 @@ export class Meter implements Gauge {
     if (this.follows !== undefined) return this.follows.report();
     const { doneBytes: done, totalBytes: total, secondsLeft } = this.#progress;
     const fraction = total === 0 ? null : Math.min(1, done / total);
-    return { step: this.#step, done_bytes: this.#doneBytes, total_bytes: this.#totalBytes, fraction, seconds_left: secondsLeft };
+    return {
+      step: this.#step,
+      done_bytes: this.#doneBytes,
+      total_bytes: this.#totalBytes,
+      fraction,
+      seconds_left: secondsLeft,
+      ...(this.#retrying !== null && { retrying: this.#retrying }),
+    };
   }
 }

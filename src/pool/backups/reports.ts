@@ -3,7 +3,10 @@ import type { Replica } from '../../namespace/api/replicas.js';
 import { toText } from '../../namespace/objects/keys.js';
 import type { BackupReport, ReplicaReport, TransferProgress } from './backup-report.js';
 import type { Backup } from './definitions.js';
+import { type CheckResult, incompleteOf } from './results.js';
 import { formatKeep } from './retention.js';
+import type { Verdict } from './target.js';
+import { VERIFY_SECONDS } from './verification.js';
 
 export function backupReport(backup: Backup, nowSeconds: number, running: TransferProgress | null): BackupReport {
   const { everySeconds = null, keep, createdSeconds, lastGood = null } = backup;
@@ -19,6 +22,20 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     last_failure: backup.lastFailure ?? null,
     overdue: everySeconds !== null && nowSeconds - (lastGood?.at ?? createdSeconds) > 2 * everySeconds,
     running,
+    damage: backup.damage ?? null,
+    risks: backup.risks ?? [],
+    verified_at: backup.verifiedSeconds ?? null,
+    verify_every_seconds: (backup.verifySeconds ?? VERIFY_SECONDS) || null,
+  };
+}
+
+export function checkResult({ path }: Backup, { points, readBytes, problems, damaged, repaired, risks }: Verdict): CheckResult {
+  const summary = damaged.length === 0 ? [] : [`These points do not restore completely: ${damaged.map(({ point }) => point).join(', ')}.`];
+  const messages = (isCertain: boolean): string[] => risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
+  return {
+    ...{ points, read_bytes: readBytes, repaired_objects: repaired, notes: messages(false) },
+    problems: [...problems, ...messages(true), ...summary],
+    damaged_points: damaged.map(({ point, missing }) => ({ point, ...incompleteOf(path, [missing]) })),
   };
 }
 

@@ -2,7 +2,7 @@
 import { isErrno, refuse } from '../../base/errors.js';
 import { pump } from '../../replication/pump.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
-import type { ReceiveResult } from './results.js';
+import { incompleteOf, type ReceiveResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Target } from './target.js';
 
@@ -43,5 +43,13 @@ export async function restore(site: Site, target: Target, options: RestoreOption
   };
   const withAccounts = { position: incoming.position, add: incoming.add.bind(incoming), finish, close: () => incoming.close() };
   const { snapshot, notes } = await pump(download.outgoing, withAccounts, 'receiving', work);
-  return { into: shown(options.into), snapshot: snapshot.name, state_at: point.at, is_full: true, notes: [...notes, ...accountNotes] };
+  const lacks = incompleteOf(options.into, [download.outgoing.missing, await site.replicas.givenUp(into)], download.damaged);
+  return {
+    ...lacks,
+    into: shown(options.into),
+    snapshot: snapshot.name,
+    state_at: point.at,
+    is_full: true,
+    notes: [...notes, ...accountNotes],
+  };
 }

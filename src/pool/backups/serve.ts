@@ -8,7 +8,7 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
-import type { Outgoing } from '../../namespace/api/replicas.js';
+import type { KeptState, Outgoing } from '../../namespace/api/replicas.js';
 import { isSamePosition, START } from '../../namespace/api/tree-changes.js';
 import type { BytePipe } from '../../replication/byte-pipe.js';
 import { readChanges } from '../../replication/pump.js';
@@ -173,7 +173,7 @@ export class ServedSession {
     if (request.keep !== undefined && (isConfined || options.keep !== undefined))
       notes.push('The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.');
     expired += await this.#expire(path, keep);
-    return { expired, notes };
+    return { expired, notes, missing: await site.replicas.givenUp(stored(path), received.snapshot) };
   }
 
   /** The replica store words its hints for `ostraka receive`. */
@@ -195,8 +195,12 @@ export class ServedSession {
     if (keep === undefined || (await site.replicas.at(stored(path)))?.holds === undefined) return 0;
     const received = (await site.states(path)).filter(({ isReceived }) => isReceived);
     let count = 0;
-    for (const { snapshot } of expiredPoints(keep, received, (kept) => kept.snapshot.created.seconds))
-      if (await site.dropSnapshot(snapshot)) count++;
+    const old = expiredPoints(keep, received, (kept) => kept.snapshot.created.seconds);
+    // The newest complete state may hold the only copy of a file that the source has lost.
+    let complete: KeptState | undefined;
+    for (const kept of old.length === 0 ? [] : received.toReversed())
+      if (complete === undefined && (await site.replicas.givenUp(stored(path), kept.snapshot)).count === 0) complete = kept;
+    for (const kept of old) if (kept !== complete && (await site.dropSnapshot(kept.snapshot))) count++;
     this.#result.expired_points += count;
     return count;
   }
@@ -210,6 +214,7 @@ export class ServedSession {
 
   async #check(outgoing: Outgoing): Promise<protocol.StateChecked> {
     const problems: string[] = [];
+    let { missing } = outgoing;
     let [readBytes, lostBytes] = [0, 0];
     this.work.gauge.begin('checking');
     try {
@@ -221,9 +226,10 @@ export class ServedSession {
     } catch (thrown) {
       const { code, message, path } = asOperatingError(thrown);
       if (code === 'ECANCELED') throw thrown;
+      missing = undefined;
       problems.push(path === undefined ? message : `${path}: ${message}`);
     }
     if (lostBytes > 0) problems.push(`The copy lacks ${plural(lostBytes, 'byte')} that one of the pools has lost.`);
-    return { readBytes, problems };
+    return { readBytes, problems, missing };
   }
 }

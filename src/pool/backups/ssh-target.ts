@@ -9,7 +9,7 @@ import type { Connection } from '../../replication/ssh/channel.js';
 import { Session } from '../../replication/ssh/session.js';
 import type { PointReport } from './results.js';
 import { formatKeep } from './retention.js';
-import type { Delivered, Delivery, Download, Target, TargetOptions } from './target.js';
+import type { CheckRequest, Delivered, Delivery, Download, Target, TargetOptions, Verdict } from './target.js';
 
 export function connectOverSsh(text: string, options: TargetOptions): Target {
   const address = parseSshAddress(text);
@@ -43,6 +43,7 @@ export class SshTarget implements Target {
         bytes: null,
         added_bytes: null,
         files: null,
+        pool: null,
       }));
   }
 
@@ -68,13 +69,22 @@ export class SshTarget implements Target {
     return { outgoing, accounts: async () => outgoing.accounts };
   }
 
-  /** The other pool's scrub covers the older states. */
-  async check(): ReturnType<Target['check']> {
-    const { states } = await this.#session.hello();
-    const newest = states.findLast(({ isReceived }) => isReceived);
-    if (newest === undefined) return { points: 0, read_bytes: 0, problems: [], isNewestDamaged: false };
-    const { readBytes, problems } = await this.#session.check(newest.state.id);
-    return { points: 1, read_bytes: readBytes, problems, isNewestDamaged: problems.length > 0 };
+  /** The other machine reads its newest state, all at once when a run's share reaches 1. Its scrub covers the older states. */
+  async check({ share = 1 }: CheckRequest): Promise<Verdict> {
+    const newest = (await this.#session.hello()).states.findLast(({ isReceived }) => isReceived);
+    const verdict = {
+      points: newest === undefined ? 0 : 1,
+      readBytes: 0,
+      problems: [],
+      damaged: [],
+      repaired: 0,
+      unrepaired: 0,
+      risks: [],
+    };
+    if (newest === undefined || share < 1) return verdict;
+    const { readBytes, problems, missing } = await this.#session.check(newest.state.id);
+    const needsWholeCopy = missing === undefined || missing.count > missing.files.length;
+    return { ...verdict, readBytes, problems, damaged: problems.length === 0 ? [] : [{ point: newest.snapshot, missing, needsWholeCopy }] };
   }
 
   close(): Promise<void> {

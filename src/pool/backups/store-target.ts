@@ -3,20 +3,33 @@ import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
 import { throttleTo } from '../../replication/pump.js';
-import type { BackupStore, StoreOptions } from '../../replication/store/api.js';
+import type { BackupStore, Expiring, Findings, StoreOptions } from '../../replication/store/api.js';
 import { openStore } from '../../replication/store/open-store.js';
+import { ignoreDamage } from '../../replication/store/packs/pack-reader.js';
 import type { TargetAccess } from './definitions.js';
 import type { PointReport } from './results.js';
 import { expiredPoints } from './retention.js';
 import { stored } from './site.js';
-import type { Delivered, Delivery, Download, Target, TargetOptions } from './target.js';
+import type { CheckRequest, Delivered, Delivery, Download, Target, TargetOptions, Verdict } from './target.js';
 
-export function storeOptions({ address, credentials }: TargetAccess, { clock, random, signal, limit }: TargetOptions): StoreOptions {
-  return { address, credentials, clock, random, signal, throttle: limit === undefined ? undefined : throttleTo(limit, clock, signal) };
+export function storeOptions(
+  { address, credentials }: TargetAccess,
+  { clock, random, signal, limit, gauge, parityPercent }: TargetOptions,
+): StoreOptions {
+  return {
+    address,
+    credentials,
+    clock,
+    random,
+    signal,
+    parityPercent,
+    onRetry: gauge.onRetry,
+    throttle: limit === undefined ? undefined : throttleTo(limit, clock, signal),
+  };
 }
 
 export class StoreTarget implements Target {
-  private constructor(
+  constructor(
     private readonly store: BackupStore,
     private readonly options: TargetOptions,
   ) {}
@@ -31,8 +44,16 @@ export class StoreTarget implements Target {
   }
 
   async points(): Promise<PointReport[]> {
-    return (await this.store.points()).map(({ number, state, bytes, addedBytes, nodes }) => {
-      return { point: String(number), state: state.id, at: state.createdSeconds, bytes, added_bytes: addedBytes, files: nodes };
+    return (await this.store.points()).map(({ number, state, source, bytes, addedBytes, nodes }) => {
+      return {
+        point: String(number),
+        state: state.id,
+        at: state.createdSeconds,
+        bytes,
+        added_bytes: addedBytes,
+        files: nodes,
+        pool: source,
+      };
     });
   }
 
@@ -54,45 +75,75 @@ export class StoreTarget implements Target {
   }
 
   /** A new pool must not expire the history of the machine that it replaces, unless the operator has said so. */
-  async expire({ transfer, keep, expiresOthers }: Delivery): Promise<Delivered> {
+  async expire({ transfer, keep, expiresOthers }: Delivery, kept: string | undefined): Promise<Delivered> {
     const all = await this.store.points();
     const own = all.filter(({ source }) => expiresOthers || source === transfer.source);
-    const { removedPoints, retainedPoints, vanishedPoints } = await this.store.expire(
-      expiredPoints(keep, own, ({ state }) => state.createdSeconds),
-    );
-    const notes =
-      retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that --keep does not ask for.`];
-    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the store.`);
+    const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
+    const { expired, notes } = await this.#remove(old.filter(({ state }) => state.id !== kept));
     if (keep !== undefined && own.length < all.length)
       notes.push(
         `The store keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
       );
-    return { expired: removedPoints, notes };
+    return { expired, notes };
   }
 
   async download({ point }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     const found =
       (await this.store.points()).find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
-    const accounts = withAccounts ? await this.store.accounts(found) : undefined;
-    const definitions = await this.store.definitions(found);
-    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions };
+    const damaged: string[] = [];
+    const leaveOut =
+      (what: string) =>
+      (thrown: unknown): undefined => {
+        ignoreDamage(thrown);
+        damaged.push(what);
+      };
+    const accounts = withAccounts ? await this.store.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
+    const definitions = await this.store.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
+    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions, damaged };
   }
 
-  async check({ latest, quick }: { readonly latest: boolean; readonly quick: boolean }): ReturnType<Target['check']> {
+  async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<Verdict> {
     const { gauge } = this.options;
-    const newest = (await this.store.points()).slice(-1);
-    const { points, damagedPoints, readBytes, problems } = await this.store.check({
-      onlyNewest: latest,
-      readsData: !quick,
+    const all = await this.store.points();
+    const numberOf = (id: string | undefined): number | undefined => all.findLast((each) => each.state.id === id)?.number;
+    const { damagedPoints, ...checked } = await this.store.check({
+      ...how,
+      onlyFrom: latest === true ? (numberOf(state) ?? all.at(-1)?.number) : undefined,
+      readsData: quick !== true,
+      sources: sources && new Map([...sources].map(([id, read]) => [numberOf(id) ?? 0, read])),
       onProgress: (done, total) => gauge.mirror({ done_bytes: done, total_bytes: total, fraction: total === 0 ? null : done / total }),
     });
-    const summary = damagedPoints.length === 0 ? [] : [`These points do not restore completely: ${damagedPoints.join(', ')}.`];
-    return {
-      points,
-      read_bytes: readBytes,
-      problems: [...problems, ...summary],
-      isNewestDamaged: newest.some(({ number }) => damagedPoints.includes(number)),
-    };
+    const damaged = damagedPoints.map(({ number, missing }) => {
+      return { point: String(number), missing, needsWholeCopy: missing?.files.some(({ range }) => range === undefined) ?? true };
+    });
+    const risks = (await this.store.risks()).map(({ isCertain: certain, message }) => ({ certain, message }));
+    return { ...checked, damaged, risks };
+  }
+
+  findings(): Promise<Findings | undefined> {
+    return this.store.findings();
+  }
+
+  async unreadablePoints(): Promise<string[]> {
+    return (await this.store.unreadablePoints()).map(String);
+  }
+
+  async forget(points: readonly string[]): Promise<Delivered> {
+    const all = [...(await this.store.points()), ...(await this.store.unreadablePoints()).map((number) => ({ number }))];
+    const find = (point: string): Expiring =>
+      all.find(({ number }) => String(number) === point) ?? refuse('ENOENT', `the backup has no point "${point}"`);
+    return this.#remove(points.map(find));
+  }
+
+  async #remove(points: readonly Expiring[]): Promise<Delivered & { readonly notes: string[] }> {
+    const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.store.expire(points);
+    const notes = retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that should go.`];
+    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the store.`);
+    if (obstacle !== undefined)
+      notes.push(
+        `No space is freed while ${obstacle}. Put it back, or remove the points that need it with "ostraka backup forget --damaged".`,
+      );
+    return { expired: removedPoints, notes };
   }
 
   async close(): Promise<void> {

@@ -12,7 +12,7 @@ import { isSamePosition, type Position, START } from '../../namespace/api/tree-c
 import type { BytePipe } from '../../replication/byte-pipe.js';
 import { readChanges } from '../../replication/pump.js';
 import { StreamReader, StreamWriter } from '../../replication/stream/stream-format.js';
-import type { ReceiveResult, SendResult } from './results.js';
+import { incompleteOf, type ReceiveResult, type SendResult } from './results.js';
 import { recordSent } from './sent-bases.js';
 import { shown, type Site, stored, type Work } from './site.js';
 
@@ -106,7 +106,13 @@ export async function send(
     return output.write(pieces);
   };
   await writeStream({ outgoing, from, accounts: sending.accounts ? await site.exportAccounts() : undefined }, write, work);
-  return { snapshot: snapshot.name, since: since?.name ?? null, path: shown(path), sent_bytes: sentBytes };
+  return {
+    snapshot: snapshot.name,
+    since: since?.name ?? null,
+    path: shown(path),
+    sent_bytes: sentBytes,
+    ...incompleteOf(path, [outgoing.missing]),
+  };
 }
 
 export interface Receiving {
@@ -146,5 +152,6 @@ export async function receive(
   });
   const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
   const times = { state_at: transfer.target.createdSeconds, is_full: transfer.base === undefined };
-  return { into: shown(into), snapshot: snapshot.name, ...times, notes: [...notes, ...accountNotes] };
+  const lacks = incompleteOf(into, [await site.replicas.givenUp(stored(into), snapshot)]);
+  return { into: shown(into), snapshot: snapshot.name, ...times, ...lacks, notes: [...notes, ...accountNotes] };
 }

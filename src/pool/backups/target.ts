@@ -2,15 +2,19 @@
 import type { Buffer } from 'node:buffer';
 import type { Random } from '../../base/async/clock.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
-import type { Incoming, KeptState, Outgoing } from '../../namespace/api/replicas.js';
+import type { MissingFiles } from '../../namespace/api/missing-files.js';
+import type { Incoming, KeptState, Outgoing, ReadRange } from '../../namespace/api/replicas.js';
+import type { Checked, CheckOptions, Findings } from '../../replication/store/api.js';
 import type { Schedule } from '../jobs/snapshot-schedule.js';
-import type { CheckResult, PointReport } from './results.js';
+import type { BackupReport } from './backup-report.js';
+import type { PointReport } from './results.js';
 import type { Work } from './site.js';
 
 export interface TargetOptions extends Work {
   readonly random: Random;
   /** In bytes for each second. */
   readonly limit?: number | undefined;
+  readonly parityPercent?: number | undefined;
 }
 
 export interface Delivery {
@@ -30,6 +34,30 @@ export interface Delivered {
   /** The number of points that have expired. */
   readonly expired: number;
   readonly notes: readonly string[];
+  /** What the new state lacks, if the target tells. */
+  readonly missing?: MissingFiles | undefined;
+}
+
+/** The fields are as in the store's `CheckOptions`. */
+export interface CheckRequest extends Pick<CheckOptions, 'known' | 'share'> {
+  /** The state that the backup has copied last. `latest` leaves out the points before it. */
+  readonly state?: string | undefined;
+  readonly latest?: boolean;
+  readonly quick?: boolean;
+  /** By the ids of their states. */
+  readonly sources?: ReadonlyMap<string, ReadRange>;
+}
+
+export interface DamagedPoint {
+  readonly point: string;
+  readonly missing: MissingFiles | undefined;
+  /** Sending the missing ranges again would not be enough. */
+  readonly needsWholeCopy: boolean;
+}
+
+export interface Verdict extends Omit<Checked, 'damagedPoints'> {
+  readonly damaged: readonly DamagedPoint[];
+  readonly risks: Readonly<BackupReport['risks']>;
 }
 
 export interface Download {
@@ -38,6 +66,8 @@ export interface Download {
   accounts(): Promise<Buffer | undefined>;
   /** Those of the `Delivery`. A point of an earlier release has none. */
   readonly definitions?: Buffer | undefined;
+  /** Names those of the two that the point has, but that cannot be read. */
+  readonly damaged?: readonly string[];
 }
 
 /** Calls must not overlap. */
@@ -56,11 +86,17 @@ export interface Target {
     force: boolean,
   ): Promise<{ readonly base: KeptState | undefined; readonly interrupted: Transfer | undefined }>;
   incoming(delivery: Delivery): Promise<Incoming<Delivered>>;
-  /** Follows a transfer, also one that has found the target full. */
-  expire(delivery: Delivery): Promise<Delivered>;
+  /** Follows a transfer, also one that has found the target full. @param kept a state that must stay */
+  expire(delivery: Delivery, kept: string | undefined): Promise<Delivered>;
   /** @param path lies within the point's tree */
   download(point: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download>;
-  check(how: { readonly latest: boolean; readonly quick: boolean }): Promise<CheckResult & { readonly isNewestDamaged: boolean }>;
+  check(how: CheckRequest): Promise<Verdict>;
+  /** Only a store has this and the next two. It returns what the next check needs. */
+  findings?(): Promise<Findings | undefined>;
+  /** Returns the points that `points` leaves out, because their records are damaged. */
+  unreadablePoints?(): Promise<string[]>;
+  /** Removes points, whatever `keep` says. */
+  forget?(points: readonly string[]): Promise<Delivered>;
   /** It never rejects. */
   close(): Promise<void>;
 }

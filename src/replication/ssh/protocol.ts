@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { decimal, flag, type Infer, integer, text, uuid } from '../../base/data/schemas.js';
 import { positionSchema, transferSchema, treeStateSchema } from '../../index/schema/replica-rows.js';
+import { missingFilesSchema } from '../../namespace/api/missing-files.js';
 
 export const PROTOCOL_VERSION = 1;
 
@@ -44,8 +45,10 @@ export const helloSchema = v.object({
 export type Hello = Infer<typeof helloSchema>;
 
 export const readySchema = v.object({ position: positionSchema });
-export const publishedSchema = v.object({ expired: whole, notes: sentences });
+/** An earlier release does not tell which files a state lacks. */
+const missing = v.optional(missingFilesSchema);
+export const publishedSchema = v.object({ expired: whole, notes: sentences, missing });
 export type Published = Infer<typeof publishedSchema>;
 export const openedSchema = v.object({ transfer: transferSchema });
-export const checkedSchema = v.object({ readBytes: whole, problems: sentences });
+export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });
 export type StateChecked = Infer<typeof checkedSchema>;

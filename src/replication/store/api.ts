@@ -8,12 +8,13 @@
 import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { KEY_SLOTS_MAX, keySlotSchema, macSchema } from '../../base/crypto/key-slot-format.js';
-import { type Infer, integer, text, uuid } from '../../base/data/schemas.js';
+import { count, flag, type Infer, integer, text, texts, uuid } from '../../base/data/schemas.js';
 import type { Uuid } from '../../base/data/ids.js';
 import type { StoreCredentials } from '../../disk/s3/credentials.js';
 import type { Risk } from '../../disk/s3/versioned-client.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
-import type { Incoming, Outgoing } from '../../namespace/api/replicas.js';
+import type { MissingFiles } from '../../namespace/api/missing-files.js';
+import type { Incoming, Outgoing, ReadRange } from '../../namespace/api/replicas.js';
 import type { ObjectOptions } from './packs/objects.js';
 
 /** The only object that is not sealed. It holds no secret. A store without slots is not encrypted. */
@@ -39,6 +40,8 @@ export type StoreKey = Infer<typeof storeKeySchema>;
 export interface StoreOptions extends ObjectOptions {
   readonly clock: Clock;
   readonly random: Random;
+  /** That of new packs. */
+  readonly parityPercent?: number | undefined;
   /** Without them, the credentials are found as for a disk. */
   readonly credentials?: StoreCredentials | undefined;
 }
@@ -79,23 +82,59 @@ export interface Expired {
   readonly rewrittenBytes: number;
   /** What nothing needs, but Object Lock still retains. A later call frees it. */
   readonly retainedBytes: number;
+  /** The damage to a manifest or a tree that has prevented the sweep. */
+  readonly obstacle?: string;
 }
 
+/** A point whose manifest cannot be read has no state. */
+export type Expiring = Pick<Point, 'number'> & Partial<Pick<Point, 'state'>>;
+
+/** What one check hands to the next. */
+export const findingsSchema = v.object({
+  /** The inventory of the packs, their size, and the time of the one that was written last. */
+  ...{ run: count, digest: count, bytes: count, modifiedMs: v.number() },
+  /** The last pack that was read back. */
+  cursor: text,
+  /** The packs with damage that is not repaired, and the points that do not restore completely. */
+  suspects: texts,
+  damaged: v.array(count),
+  /** False if another attempt may repair more. */
+  isSettled: flag,
+});
+export type Findings = Infer<typeof findingsSchema>;
+
 export interface CheckOptions {
-  /** Checks only the newest point, and the damaged records after it. The default is all points. */
-  readonly onlyNewest?: boolean | undefined;
+  readonly known?: Findings | undefined;
+  /**
+   * Makes this the check of a run. It continues to read packs back, up to this share of all. At 1 it completes that, and the next check
+   * begins again.
+   */
+  readonly share?: number | undefined;
+  /** Reads the files of some points from the pool, by the points' numbers. The check sends again what the store has lost of them. */
+  readonly sources?: ReadonlyMap<number, ReadRange> | undefined;
+  /** Leaves out the points before this number. */
+  readonly onlyFrom?: number | undefined;
   /** If it is false, the check reads only the trees, and sees that the packs exist. The default is true. */
   readonly readsData?: boolean | undefined;
   /** Counts the stored bytes, and an estimate for the trees. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
 }
 
+export interface DamagedPoint {
+  readonly number: number;
+  /** Only the newest few have it. */
+  readonly missing: MissingFiles | undefined;
+}
+
 export interface Checked {
   /** The points that were checked, and those of them that do not restore completely. */
   readonly points: number;
-  readonly damagedPoints: readonly number[];
+  readonly damagedPoints: readonly DamagedPoint[];
   readonly readBytes: number;
-  /** It is empty if every point restores. The list is bounded. */
+  /** The objects that were written again, and those for which that has failed. */
+  readonly repaired: number;
+  readonly unrepaired: number;
+  /** Names the objects that are still damaged. The list is bounded. */
   readonly problems: readonly string[];
 }
 
@@ -108,6 +147,8 @@ export interface BackupStore {
   readonly traffic: { readonly sentBytes: number; readonly fetchedBytes: number };
   /** Returns the points, oldest first. It leaves out a point whose manifest is damaged, which `check` reports. */
   points(): Promise<Point[]>;
+  /** Returns the numbers of the points that should exist, but whose manifests cannot be read. */
+  unreadablePoints(): Promise<number[]>;
   /** Returns the transfer that was interrupted last. `incoming` continues an equal one, and discards it for any other. */
   interrupted(): Promise<Transfer | undefined>;
   /**
@@ -126,8 +167,11 @@ export interface BackupStore {
    * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every transfer, also with no
    * points. With `isThorough`, it frees whatever it can.
    */
-  expire(points: readonly Point[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
+  expire(points: readonly Expiring[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
+  /** Also repairs what it can. */
   check(options?: CheckOptions): Promise<Checked>;
+  /** Returns those of the last `check`, brought up to date with any `expire` since. */
+  findings(): Promise<Findings | undefined>;
   /** Examines what in the bucket's settings could destroy the backup, or make it unreadable. */
   risks(): Promise<readonly Risk[]>;
   /** Must follow the `close` of every `Incoming`. */

@@ -5,41 +5,16 @@
 import { inParallel } from '../../base/async/in-parallel.js';
 import { asOperatingError, isErrno, type OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
-import type { Expired, Point } from './api.js';
+import type { Expired, Expiring } from './api.js';
 import * as limits from '../limits.js';
 import { expectedPoints, type LogRecord, type LogState, missingPoints, recordKey } from './log.js';
-import { isComplete, Marks } from './marks.js';
+import { Marks } from './marks.js';
 import type { StoredObject } from './packs/objects.js';
-import {
-  eachRange,
-  type Extent,
-  type ListedPack,
-  listPacks,
-  type PackId,
-  packKey,
-  type PackObject,
-  rangeBytes,
-  type Ranges,
-  runOf,
-} from './packs/pack-format.js';
+import { type ListedPack, listPacks, type PackObject, rangeBytes, type Ranges, readsOf, runOf } from './packs/pack-format.js';
+import { ignoreDamage } from './packs/pack-reader.js';
 import { PackBuilder } from './packs/pack-writer.js';
 import type { StoreParts } from './parts.js';
-import { currentGeneration } from './retention.js';
-
-/** Yields the ranges of a pack as extents, in groups that fit one read. */
-export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Extent[], void, undefined> {
-  let [group, total] = [[] as Extent[], 0];
-  for (const [start, end] of eachRange(ranges))
-    for (let offset = start; offset < end;) {
-      const bytes = Math.min(end - offset, limits.READ_BYTES - total);
-      group.push({ pack, offset, bytes });
-      [offset, total] = [offset + bytes, total + bytes];
-      if (total < limits.READ_BYTES && group.length < limits.WINDOW_CHANGES) continue;
-      yield group;
-      [group, total] = [[], 0];
-    }
-  if (group.length > 0) yield group;
-}
+import { currentGenerations } from './retention.js';
 
 export class Expiry {
   readonly #result = { removedPoints: 0, retainedPoints: 0, vanishedPoints: 0, freedBytes: 0, rewrittenBytes: 0, retainedBytes: 0 };
@@ -52,21 +27,20 @@ export class Expiry {
     private readonly marksMax = limits.MARKS_MAX,
   ) {}
 
-  async run(points: readonly Point[]): Promise<Expired> {
+  async run(points: readonly Expiring[]): Promise<Expired> {
     const wasFull = await this.#remove(await this.#load(), points);
     let state = await this.#load();
     if (!wasFull && !this.#isDue(state)) return this.#result;
     const [damaged] = state.damaged;
-    if (damaged !== undefined) {
-      const hint = 'Put the object back if you have a copy, or else delete it.';
-      throw this.store.objects.failure('EBADMSG', `no space is freed while the backup's object ${recordKey(damaged)} is damaged`, hint);
-    }
+    if (damaged !== undefined) return { ...this.#result, obstacle: `the backup's object ${recordKey(damaged)} is damaged` };
     if (state.head?.checkpoint?.run !== undefined && (await this.#note(state, {}))) state = await this.#load();
-    await this.#sweep(state).catch(async (thrown: unknown) => {
+    const obstacle = await this.#sweep(state).catch(async (thrown: unknown) => {
       // The sweep of another writer looks like damage.
       if (isErrno(thrown, 'EBADMSG') || isErrno(thrown, 'EEXIST')) await this.store.log.assertLast(state.last);
-      throw thrown;
+      ignoreDamage(thrown);
+      return asOperatingError(thrown).message;
     });
+    if (obstacle !== undefined) return { ...this.#result, obstacle };
     const garbage = this.#result.retainedBytes > 0 || this.#failure?.code === 'ENOSPC' ? 'expired' : 'none';
     await this.#note(state, {
       garbage,
@@ -101,10 +75,10 @@ export class Expiry {
   }
 
   /** Returns true if the store was too full to note the removal. */
-  async #remove(state: LogState, points: readonly Point[]): Promise<boolean> {
+  async #remove(state: LogState, points: readonly Expiring[]): Promise<boolean> {
     const { objects, clock } = this.store;
     const wanted = new Set(
-      points.filter(({ number, state: { id } }) => state.points.get(number)?.transfer.target.id === id).map(({ number }) => number),
+      points.filter(({ number, state: named }) => state.points.get(number)?.transfer.target.id === named?.id).map(({ number }) => number),
     );
     const { seconds: retentionSeconds = -Infinity } = objects.protection.retention ?? {};
     const free = new Set(
@@ -113,12 +87,13 @@ export class Expiry {
     this.#result.retainedPoints = wanted.size - free.size;
     if (free.size === 0) return false;
     const kept = expectedPoints(state).filter((number) => state.objects.has(number) && !free.has(number));
-    this.#result.vanishedPoints = missingPoints(state).length;
+    this.#result.vanishedPoints = missingPoints(state).filter((number) => !free.has(number)).length;
+    this.#result.removedPoints = missingPoints(state).length - this.#result.vanishedPoints;
     const isNoted = await this.#note(state, { points: kept, garbage: state.head?.garbage === 'leftovers' ? 'leftovers' : 'expired' });
     // The highest number must stay in use.
     const records = [...state.objects].filter(([number]) => free.has(number) && (isNoted || number !== state.last));
-    for (const isGone of await inParallel(records, limits.REQUESTS_MAX, ([, object]) => this.#delete(object)))
-      this.#result[isGone ? 'removedPoints' : 'retainedPoints']++;
+    for (const gone of await inParallel(records, limits.REQUESTS_MAX, ([, copies]) => inParallel(copies, 1, (copy) => this.#delete(copy))))
+      this.#result[gone.every(Boolean) ? 'removedPoints' : 'retainedPoints']++;
     return !isNoted;
   }
 
@@ -142,52 +117,39 @@ export class Expiry {
     const roots = [...[...points.values()].map(({ tree }) => tree.root), checkpoint?.tree.root ?? '', checkpoint?.baseRoot ?? ''];
     // A writer that can still succeed has this run or a later one.
     const activeRun = checkpoint?.run ?? last + 1;
-    const superseded = [...objects].filter(([number]) => number < last && !points.has(number));
-    await inParallel(superseded, limits.REQUESTS_MAX, async ([, object]) => void (await store.objects.delete(object)));
-    let missing: PackId | undefined;
+    const superseded = [...objects].flatMap(([number, copies]) => (number < last && !points.has(number) ? copies : []));
+    await inParallel(superseded, limits.REQUESTS_MAX, async (object) => void (await store.objects.delete(object)));
     for await (const marks of Marks.passes(store, roots, { marksMax: this.marksMax })) {
-      const sparse: { readonly pack: ListedPack; readonly current: PackObject }[] = [];
-      const unseen = new Set(marks.packs.keys());
+      const sparse: ListedPack[] = [];
       for await (const page of listPacks(store.objects)) {
-        for (const { id } of page) unseen.delete(id);
         const packs = page.filter(({ id }) => marks.isInPass(id) && runOf(id) < activeRun);
         await inParallel(packs, limits.REQUESTS_MAX, async (pack) => {
           const needed = marks.packs.get(pack.id);
-          const current = needed && (await this.#survivor(pack, needed));
-          for (const older of pack.generations) if (older.generation < (current?.generation ?? Infinity)) await this.#delete(older);
-          if (needed !== undefined && current !== undefined && (await this.#isSparse(current, needed).catch(this.#postpone)))
-            sparse.push({ pack, current });
+          const first = needed === undefined ? Infinity : await this.#firstSurvivor(pack, marks);
+          const generations = pack.generations.filter(({ generation }) => generation >= first);
+          for (const older of pack.generations) if (older.generation < first) await this.#delete(older);
+          const [oldest] = generations;
+          if (needed !== undefined && oldest !== undefined && (await this.#isSparse(oldest, needed).catch(ignoreDamage)))
+            sparse.push({ ...pack, generations });
         });
       }
-      missing ??= [...unseen].at(0);
-      await inParallel(sparse, limits.UPLOADS_MAX, ({ pack, current }) =>
-        this.#rewrite(pack, current, marks.packs.get(pack.id) ?? []).catch(this.#postpone),
-      );
+      await inParallel(sparse, limits.UPLOADS_MAX, (pack) => this.#rewrite(pack, marks).catch(this.#postpone));
     }
-    // Later points would inherit the damage of the newest. That of an older one must not fail every run until it expires.
-    if (missing !== undefined && !(await isComplete(store, [...points.values()].at(-1)?.tree.root ?? '')))
-      this.#failure ??= store.objects.damage(packKey(missing, 0), 'is missing');
   }
 
   /** Returns the generation that replaces the older ones. Under Object Lock they stay for weeks, and every sweep would read it again. */
-  async #survivor({ id, generations }: ListedPack, needed: Ranges): Promise<PackObject> {
+  async #firstSurvivor(pack: ListedPack, marks: Marks): Promise<number> {
     const { packs, objects } = this.store;
-    const current = await currentGeneration(this.store, generations, needed);
-    const [oldest = current] = generations;
-    if (current === oldest || objects.protection.retention !== undefined) return current;
-    try {
-      const pack = await packs.open(current);
-      for (const extents of readsOf(id, needed)) await packs.readFrom(pack, extents);
-      return current;
-    } catch (thrown) {
-      if (!isErrno(thrown, 'EBADMSG')) throw thrown;
-      return oldest;
-    }
+    const current = await currentGenerations(this.store, pack, marks);
+    if (current[0] !== pack.generations[0] && objects.protection.retention === undefined)
+      for (const object of current) if (!(await packs.inspect(object)).isIntact) return 0;
+    return current[0]?.generation ?? 0;
   }
 
+  /** A damaged pack is left to a check. */
   readonly #postpone = (thrown: unknown): undefined => {
-    if (!isErrno(thrown, 'EBADMSG') && !isErrno(thrown, 'ENOSPC')) throw thrown;
-    this.#failure ??= asOperatingError(thrown);
+    if (isErrno(thrown, 'ENOSPC')) this.#failure ??= asOperatingError(thrown);
+    else ignoreDamage(thrown);
   };
 
   async #isSparse(object: PackObject, needed: Ranges): Promise<boolean> {
@@ -200,17 +162,20 @@ export class Expiry {
     return dead >= share && dead * object.bytes >= bytesMin;
   }
 
-  async #rewrite({ id, generations }: ListedPack, current: PackObject, needed: Ranges): Promise<void> {
-    const { packs, sealer, objects } = this.store;
-    const pack = await packs.open(current);
+  async #rewrite({ id, generations }: ListedPack, marks: Marks): Promise<void> {
+    const { packs, sealer } = this.store;
+    const [needed = [], pack] = [marks.packs.get(id), await packs.open(generations[0] as PackObject)];
     const builder = new PackBuilder(sealer, pack.frameBytes);
     for (const extents of readsOf(id, needed))
       for (const data of await packs.readFrom(pack, extents)) {
         builder.append(data);
         await builder.room();
       }
-    const bytes = await builder.upload(objects, packKey(id, (generations.at(-1)?.generation ?? 0) + 1), needed);
+    const first = (generations.at(-1)?.generation ?? 0) + 1;
+    const bytes = await builder.upload(this.store, id, needed, { first, copies: marks.copiesOf(id) });
     this.#result.rewrittenBytes += bytes;
-    if (await this.#delete(current)) this.#result.freedBytes -= Math.min(bytes, current.bytes);
+    let deletedBytes = 0;
+    for (const object of generations) if (await this.#delete(object)) deletedBytes += object.bytes;
+    this.#result.freedBytes -= Math.min(bytes, deletedBytes);
   }
 }

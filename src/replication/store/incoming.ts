@@ -35,7 +35,8 @@ interface Begun {
   /** The first record of this writer. */
   readonly record: LogRecord;
   readonly checkpoint: Checkpoint & { readonly run: number };
-  /** Until when the packs of earlier runs are known to be retained. */
+  /** The first run whose packs the point may need beside those of its base, and until when the latter are retained. */
+  readonly firstRun: number;
   readonly retainedUntilSeconds: number;
   /** The packs that already had this run's number. Numbers repeat in a store that has returned to an earlier state. */
   readonly foundBytes: number;
@@ -68,7 +69,6 @@ export async function beginIncoming(store: StoreParts, transfer: Transfer, optio
   const isSame = interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
   // No check reads a checkpoint, and its packs may have gone since.
   const resumed = isSame && (await isComplete(store, interrupted.tree.root));
-  if (isSame && !resumed && !(await isComplete(store, tree.root))) throw stale;
   const from = resumed ? interrupted : { baseRoot: tree.root, tree, position: START, node: 0, base: 0, addedBytes: 0 };
   const checkpoint = { ...from, transfer, run: last + 1 };
   const record: LogRecord = {
@@ -81,8 +81,8 @@ export async function beginIncoming(store: StoreParts, transfer: Transfer, optio
   // A sweep that has missed this record may have freed the base.
   if (number !== undefined && !present.has(number)) throw stale;
   const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
-  const retainedUntilSeconds = resumed ? 0 : (base?.retainedUntilSeconds ?? 0);
-  return new StoreIncoming(store, { record, checkpoint, retainedUntilSeconds, foundBytes }, options);
+  const [firstRun, retainedUntilSeconds] = [resumed ? (number ?? 0) : checkpoint.run, base?.retainedUntilSeconds ?? 0];
+  return new StoreIncoming(store, { record, checkpoint, firstRun, retainedUntilSeconds, foundBytes }, options);
 }
 
 class StoreIncoming implements Incoming<Point> {
@@ -114,7 +114,7 @@ class StoreIncoming implements Incoming<Point> {
   ) {
     const { run, tree, position, node, base } = begun.checkpoint;
     this.#data = new PackWriter(store, run, limits.DATA_FRAME_BYTES);
-    this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES);
+    this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES, limits.METADATA_COPIES);
     this.position = this.#reached = position;
     [this.#tree, this.#last, this.#top, this.#node, this.#base] = [tree, run, tree.top, node, base];
     this.#saved = { atMs: store.clock.monotonicMs(), position, packs: 0 };
@@ -307,11 +307,11 @@ class StoreIncoming implements Incoming<Point> {
     for (let at = 0; at < (definitions?.length ?? 0); at += limits.TREE_NODE_BYTES)
       this.#edits.set(rows.definitionsKey(at), definitions?.toString('latin1', at, at + limits.TREE_NODE_BYTES));
     if (accounts !== undefined && accounts.length > 0)
-      this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#data.append(accounts) });
+      this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#treePacks.append(accounts) });
     await inParallel([() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))], 2, (step) => step());
     onProgress?.(0.5);
     await this.#confirmPacks();
-    const retainedUntilSeconds = await retainPoint(this.store, this.#tree.root, checkpoint.run, this.begun.retainedUntilSeconds);
+    const retainedUntilSeconds = await retainPoint(this.store, this.#tree.root, this.begun.firstRun, this.begun.retainedUntilSeconds);
     const point: Manifest = {
       transfer: checkpoint.transfer,
       tree: this.#tree,

@@ -1,6 +1,6 @@
 /**
  * The numbered records of a store. A record is the manifest of a point, the checkpoint of a transfer, or a note of an expiry. A point exists
- * for as long as its record does. Of the other records, only the newest counts.
+ * for as long as its record does. Of the other records, only the newest counts. Each record is stored twice.
  *
  * A writer may create only the record that follows the last one it has seen, so of two writers one fails. No lock has to time out.
  */
@@ -10,7 +10,7 @@ import { inParallel } from '../../base/async/in-parallel.js';
 import { flag, integer, text } from '../../base/data/schemas.js';
 import { ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
 import { positionSchema, transferSchema } from '../../index/schema/replica-rows.js';
-import { BLOCK_BYTES_MAX, REQUESTS_MAX } from '../limits.js';
+import { BLOCK_BYTES_MAX, METADATA_COPIES, REQUESTS_MAX } from '../limits.js';
 import type { Objects, StoredObject } from './packs/objects.js';
 import type { Sealer } from './packs/sealer.js';
 
@@ -60,6 +60,8 @@ const recordSchema = v.object({
 });
 export type LogRecord = v.InferOutput<typeof recordSchema>;
 
+type Listing = ReadonlyMap<number, readonly StoredObject[]>;
+
 export interface LogState {
   /** The highest number in use, or 0. */
   readonly last: number;
@@ -68,7 +70,8 @@ export interface LogState {
   readonly points: ReadonlyMap<number, Manifest>;
   /** The records that are not authentic, and may be points. */
   readonly damaged: readonly number[];
-  readonly objects: ReadonlyMap<number, StoredObject>;
+  /** The copies of each record. */
+  readonly objects: Listing;
 }
 
 export const recordKey = (number: number): string => `log/${String(number).padStart(10, '0')}`;
@@ -84,7 +87,7 @@ export function expectedPoints({ head, damaged }: LogState): number[] {
 /** Returns the points that should exist, but have no record. */
 export const missingPoints = (state: LogState): number[] => expectedPoints(state).filter((number) => !state.objects.has(number));
 
-const lastOf = (listed: ReadonlyMap<number, StoredObject>): number => [...listed.keys()].at(-1) ?? 0;
+const lastOf = (listed: Listing): number => [...listed.keys()].at(-1) ?? 0;
 
 export class Log {
   /** A record never changes. Only the manifest of each is kept, or undefined if it has none. */
@@ -96,9 +99,13 @@ export class Log {
     private readonly sealer: Sealer,
   ) {}
 
-  async #list(): Promise<Map<number, StoredObject>> {
-    const listed = (await this.objects.list('log/')).filter(({ key }) => /^log\/[0-3]\d{9}$/.test(key));
-    return new Map(listed.map((object) => [Number(object.key.slice(4)), object] as const).sort(([a], [b]) => a - b));
+  async #list(): Promise<Listing> {
+    const listed = new Map<number, StoredObject[]>();
+    for (const object of await this.objects.list('log/')) {
+      const number = Number(/^log\/([0-3]\d{9})(?:\.\d{1,9})?$/.exec(object.key)?.[1]);
+      if (number >= 0 && listed.get(number)?.push(object) === undefined) listed.set(number, [object]);
+    }
+    return new Map([...listed].sort(([a], [b]) => a - b));
   }
 
   #learn(number: number, record: LogRecord): void {
@@ -106,13 +113,36 @@ export class Log {
     if (number >= (this.#head?.number ?? 0)) this.#head = { number, record };
   }
 
+  /** `block` is undefined if the copy is gone, and `content` unless it is authentic. */
+  async #readCopy(number: number, copy: StoredObject): Promise<{ block: Buffer | undefined; content: Buffer | undefined }> {
+    const block = await this.objects.read(copy, 0, Math.min(copy.bytes, BLOCK_BYTES_MAX));
+    return { block, content: block && (await this.sealer.openBlock(recordKey(number), block)) };
+  }
+
   /** Returns false if the record is gone. */
-  async #read(number: number, object: StoredObject): Promise<boolean> {
-    const block = await this.objects.read(object, 0, Math.min(object.bytes, BLOCK_BYTES_MAX));
-    const content = block && (await this.sealer.openBlock(object.key, block));
-    const parsed = v.safeParse(v.pipe(text, v.parseJson(), recordSchema), content?.toString());
-    if (parsed.success) this.#learn(number, parsed.output);
-    return block !== undefined;
+  async #read(number: number, copies: readonly StoredObject[]): Promise<boolean> {
+    let exists = false;
+    for (const copy of copies) {
+      const { block, content } = await this.#readCopy(number, copy);
+      const parsed = v.safeParse(v.pipe(text, v.parseJson(), recordSchema), content?.toString());
+      exists ||= block !== undefined;
+      if (!parsed.success) continue;
+      this.#learn(number, parsed.output);
+      break;
+    }
+    return exists;
+  }
+
+  /** Gives a record a second good copy if it has only one, and returns true in that case. */
+  async repair(number: number, copies: readonly StoredObject[]): Promise<boolean> {
+    const read = await inParallel(copies, 1, async (copy) => ({ copy, ...(await this.#readCopy(number, copy)) }));
+    const good = read.flatMap(({ block, content }) => (content && block) ?? []);
+    if (good.length === 0 || good.length >= METADATA_COPIES) return false;
+    const key = recordKey(number);
+    const suffix = Math.max(1, ...copies.map((copy) => Number(copy.key.slice(key.length + 1)))) + 1;
+    await this.objects.create(`${key}.${suffix}`, good);
+    for (const { copy, content } of read) if (content === undefined) await this.objects.tryToWrite(() => this.objects.delete(copy));
+    return true;
   }
 
   async load(): Promise<LogState> {
@@ -123,7 +153,7 @@ export class Log {
         this.#head = undefined;
       }
       const unknown = [...objects].filter(([number]) => !this.#known.has(number));
-      if ((await inParallel(unknown, REQUESTS_MAX, ([number, object]) => this.#read(number, object))).includes(false)) continue;
+      if ((await inParallel(unknown, REQUESTS_MAX, ([number, copies]) => this.#read(number, copies))).includes(false)) continue;
       const numbers = [...objects.keys()];
       const points = this.#pointsAmong(numbers);
       const [last = 0, { number: newest = 0, record } = {}] = [numbers.at(-1), this.#head];
@@ -159,21 +189,23 @@ export class Log {
    * Creates the record after `last`, and deletes those that it supersedes. Returns the records that exist afterwards.
    * @throws OperatingError EBUSY if `last` is no longer the last
    */
-  async append(last: number, record: LogRecord): Promise<ReadonlyMap<number, StoredObject>> {
+  async append(last: number, record: LogRecord): Promise<Listing> {
     const [number, key] = [last + 1, recordKey(last + 1)];
     // Some stores ignore the condition of a write.
     await this.assertLast(last);
-    await this.objects.create(key, [await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)))]).catch((thrown: unknown) => {
+    const block = await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)));
+    await this.objects.create(key, [block]).catch((thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) throw this.#busy();
       throw thrown;
     });
+    // The record counts already, and a check adds a copy that is missing.
+    await this.objects.tryToWrite(() => this.objects.create(`${key}.2`, [block]));
     const listed = await this.#list();
     if (lastOf(listed) > number) {
       // Either another writer has continued from this record, or the number was free only because its record had been superseded.
       const { head, objects } = await this.load();
       if (head?.points.includes(number) === true) return objects;
-      const own = objects.get(number);
-      if (own !== undefined) await this.objects.delete(own);
+      for (const own of objects.get(number) ?? []) await this.objects.delete(own);
       throw this.#busy();
     }
     if (!listed.has(number)) throw this.objects.unlisted(key);
@@ -181,7 +213,11 @@ export class Log {
     // Under Object Lock, a later sweep deletes them.
     if (this.objects.protection.retention !== undefined) return listed;
     const superseded = [...listed].filter(([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined);
-    await inParallel(superseded, REQUESTS_MAX, ([, object]) => this.objects.delete(object)).catch(ignoreFailure);
+    await inParallel(
+      superseded.flatMap(([, copies]) => copies),
+      REQUESTS_MAX,
+      (object) => this.objects.delete(object),
+    ).catch(ignoreFailure);
     return listed;
   }
 }

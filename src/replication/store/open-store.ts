@@ -10,7 +10,7 @@ import { Check } from './check.js';
 import { Expiry } from './expiry.js';
 import { readHeader, repairHeader, writeHeader } from './header.js';
 import { beginIncoming } from './incoming.js';
-import type { Manifest } from './log.js';
+import { expectedPoints, type Manifest } from './log.js';
 import { Objects } from './packs/objects.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
 import { changeKey, finishKeyChange, headerFor } from './own-header.js';
@@ -43,8 +43,8 @@ export function storeRisks(options: StoreOptions): Promise<readonly Risk[]> {
   return withObjects(options, connectStore, (objects) => objects.risks());
 }
 
-const partsOf = (objects: Objects, { clock, random }: StoreOptions, key: StoreKey): StoreParts =>
-  new StoreParts(objects, new Sealer(key, random), clock, random);
+const partsOf = (objects: Objects, { clock, random, parityPercent }: StoreOptions, key: StoreKey): StoreParts =>
+  new StoreParts(objects, new Sealer(key, random), clock, random, parityPercent);
 
 /** Returns the slot of the key in force, or undefined if the store is not encrypted. */
 export function readCurrentSlot(options: StoreOptions, key: StoreKey): Promise<KeySlot | undefined> {
@@ -66,6 +66,7 @@ export function changeStoreKey(
 export async function openStore(options: StoreOptions, key: StoreKey, connect: Connect = connectStore): Promise<BackupStore> {
   const objects = await Objects.open(await connect(options), options);
   try {
+    objects.outlastsOutages = true;
     const newParts = (): StoreParts => partsOf(objects, options, key);
     return storeOf(newParts, await headerFor(newParts(), key), key);
   } catch (thrown) {
@@ -83,9 +84,14 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey)
       throw objects.failure('ENOENT', `the backup no longer has the point in time "${state.name}"`);
     return manifest;
   };
+  let check: Check | undefined;
   return {
     traffic: objects.traffic,
     points: async () => [...(await log.load()).points].map(([number, manifest]) => pointOf(number, manifest)),
+    async unreadablePoints() {
+      const state = await log.load();
+      return expectedPoints(state).filter((number) => !state.points.has(number));
+    },
     interrupted: async () => (await log.load()).head?.checkpoint?.transfer,
     async incoming(transfer, options = {}) {
       await repairHeader(objects, header).catch(ignoreFailure);
@@ -96,7 +102,12 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey)
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
-    check: (options = {}) => new Check(newParts(), header, options).run().catch(rethrow),
+    check: (options = {}) =>
+      (check = new Check(newParts(), header, options)).run().catch((thrown: unknown) => {
+        check = undefined;
+        return rethrow(thrown);
+      }),
+    findings: async () => check?.findings(),
     risks: () => objects.risks(),
     close: () => objects.close(),
   };

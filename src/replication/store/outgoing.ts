@@ -5,13 +5,15 @@ import { isUuid } from '../../base/data/ids.js';
 import { allSettled, ignoreFailure } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
+import { NO_FILES } from '../../namespace/api/missing-files.js';
 import type { Outgoing } from '../../namespace/api/replicas.js';
 import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption } from '../../namespace/api/tree-changes.js';
 import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
 import type { Manifest } from './log.js';
+import type { Found } from './packs/pack-reader.js';
 import type { StoreParts } from './parts.js';
 import { PointWalk, select, type Selection, type Step } from './point-walk.js';
-import { ACCOUNTS, decodePiece, ROW, rowKey, slicePiece } from './rows.js';
+import { ACCOUNTS, decodePiece, type Piece, ROW, rowKey, slicePiece } from './rows.js';
 
 /** About what a change takes apart from its large fields. */
 const CHANGE_BYTES = 256;
@@ -33,6 +35,8 @@ function transferOf({ source, path, target }: Transfer, names: readonly string[]
 }
 
 export async function openOutgoing(store: StoreParts, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
+  // Without its root, nothing of a point is left.
+  await store.trees.node(tree.root);
   return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path));
 }
 
@@ -41,7 +45,7 @@ export async function readAccounts(store: StoreParts, { tree, hasAccounts }: Man
   const pieces: Buffer[] = [];
   for await (const [key, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.content), rowKey(ACCOUNTS, ROW.content + 1))) {
     const { extent } = decodePiece(key, value);
-    if (extent !== undefined) pieces.push(...(await store.packs.readAll([extent])).values());
+    if (extent !== undefined) pieces.push(await store.packs.readCached(extent));
   }
   return Buffer.concat(pieces);
 }
@@ -54,6 +58,9 @@ export async function readDefinitions(store: StoreParts, { tree }: Manifest): Pr
 }
 
 class StoreOutgoing implements Outgoing {
+  /** It names the files with damaged rows. Damaged data arrives as `lost` changes. */
+  missing = NO_FILES;
+
   constructor(
     private readonly store: StoreParts,
     private readonly selection: Selection,
@@ -62,8 +69,10 @@ class StoreOutgoing implements Outgoing {
 
   async *changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
     const ahead: Promise<Change[][]>[] = [];
+    const walk = new PointWalk(this.store, this.selection);
+    this.missing = walk.missing;
     try {
-      for await (const window of this.#windows(from)) {
+      for await (const window of this.#windows(from, walk)) {
         const fetched = this.#fetch(window);
         // The failure is thrown when the window's turn comes.
         fetched.catch(ignoreFailure);
@@ -78,10 +87,13 @@ class StoreOutgoing implements Outgoing {
   }
 
   /** Yields what the receiver lacks. No piece with data is longer than one change. */
-  async *#windows(from: Position | undefined): AsyncGenerator<readonly Step[], void, undefined> {
+  async *#windows(
+    from: Position | undefined,
+    walk = new PointWalk(this.store, this.selection),
+  ): AsyncGenerator<readonly Step[], void, undefined> {
     const resumption = new Resumption(from);
     let [window, bytes] = [[] as Step[], 0];
-    for await (const steps of new PointWalk(this.store, this.selection).steps())
+    for await (const steps of walk.steps())
       for (const step of steps)
         for (const part of step.kind === 'piece' ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
           window.push(part);
@@ -103,10 +115,7 @@ class StoreOutgoing implements Outgoing {
       if (bytes >= CHANGE_DATA_BYTES_MAX) [batches[batches.length], bytes] = [[], 0];
       bytes += CHANGE_BYTES + bytesOf(step);
       if (step.kind !== 'piece') batches.at(-1)?.push(step);
-      else {
-        const [range, data] = [{ offset: step.offset, bytes: step.bytes }, step.extent && found.get(step.extent)];
-        batches.at(-1)?.push(data === undefined ? { kind: 'lost', ...range } : { kind: 'data', ...range, data });
-      }
+      else batches.at(-1)?.push(...contentOf(step, step.extent && found.get(step.extent)));
     }
     return batches;
   }
@@ -125,6 +134,20 @@ class StoreOutgoing implements Outgoing {
     }
     return total;
   }
+}
+
+/** Turns what was found of a piece into changes. The rest is lost. */
+function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = []): Change[] {
+  const changes: Change[] = [];
+  let at = offset;
+  for (const { data, ...part } of found) {
+    const start = offset + part.offset - (extent?.offset ?? 0);
+    if (start > at) changes.push({ kind: 'lost', offset: at, bytes: start - at });
+    changes.push({ kind: 'data', offset: start, bytes: data.length, data });
+    at = start + data.length;
+  }
+  if (at < offset + bytes) changes.push({ kind: 'lost', offset: at, bytes: offset + bytes - at });
+  return changes;
 }
 
 function divide(piece: Extract<Step, { kind: 'piece' }>, from: number): Step[] {

@@ -2,10 +2,12 @@
 import type { Clock, Random } from '../../base/async/clock.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
+import { PARITY_PERCENT } from '../limits.js';
 import type { Point } from './api.js';
 import { Log, type Manifest } from './log.js';
 import type { Objects } from './packs/objects.js';
 import { PackReader } from './packs/pack-reader.js';
+import { parityShards } from './packs/parity.js';
 import type { Sealer } from './packs/sealer.js';
 import { Trees } from './tree.js';
 
@@ -16,6 +18,7 @@ export class StoreParts {
   readonly log: Log;
   readonly packs: PackReader;
   readonly trees: Trees;
+  readonly parityShards: number;
   #pausedMs = 0;
 
   constructor(
@@ -23,7 +26,9 @@ export class StoreParts {
     readonly sealer: Sealer,
     readonly clock: Clock,
     readonly random: Random,
+    parityPercent = PARITY_PERCENT,
   ) {
+    this.parityShards = parityShards(parityPercent);
     this.log = new Log(objects, sealer);
     this.packs = new PackReader(objects, sealer);
     this.trees = new Trees(this.packs);

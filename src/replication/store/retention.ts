@@ -3,24 +3,23 @@
  * manifest. Their retention is therefore extended before the manifest is written.
  */
 import { inParallel } from '../../base/async/in-parallel.js';
-import { isErrno } from '../../base/errors.js';
 import { headerObjects } from './header.js';
 import { REQUESTS_MAX, RETENTION_MARGIN, RETENTION_SLACK } from '../limits.js';
 import { Marks } from './marks.js';
-import { covers, eachRange, listPacks, type PackObject, type Ranges, runPrefix } from './packs/pack-format.js';
+import { coversAll, type ListedPack, listPacks, type PackObject, runPrefix } from './packs/pack-format.js';
 import type { StoreParts } from './parts.js';
 import type { NodeRef } from './tree.js';
 
-/** Returns the newest generation that is authentic and holds the ranges. If there is none, or only one, it returns the oldest. */
-export async function currentGeneration(store: StoreParts, generations: readonly PackObject[], needed: Ranges): Promise<PackObject> {
-  for (const generation of generations.slice(1).reverse())
-    try {
-      const { ranges } = await store.packs.open(generation);
-      if ([...eachRange(needed)].every(([start, end]) => covers(ranges, start, end))) return generation;
-    } catch (thrown) {
-      if (!isErrno(thrown, 'EBADMSG')) throw thrown;
-    }
-  return generations[0] as PackObject;
+/** Returns the newest generations that are authentic and hold the needed ranges, oldest first. If there are too few, it returns all. */
+export async function currentGenerations(
+  { packs }: StoreParts,
+  { id, generations }: ListedPack,
+  marks: Marks,
+): Promise<readonly PackObject[]> {
+  const [needed = [], copies, current] = [marks.packs.get(id), marks.copiesOf(id), [] as PackObject[]];
+  for (const generation of generations.length > copies ? generations.toReversed() : [])
+    if (coversAll((await packs.tryToOpen(generation))?.ranges ?? [], needed) && current.unshift(generation) === copies) return current;
+  return generations;
 }
 
 /**
@@ -37,15 +36,19 @@ export async function retainPoint(store: StoreParts, root: NodeRef, run: number,
   // A repair or a change of the key may have written new copies.
   for (const header of await headerObjects(objects, store.sealer)) await objects.retain(header, untilSeconds);
   if (isKnown) {
-    for await (const page of objects.pages(runPrefix(run)))
-      await inParallel(page, REQUESTS_MAX, (pack) => objects.retain(pack, knownSeconds));
+    for await (const page of objects.pages('packs/'))
+      await inParallel(
+        page.filter(({ key }) => key >= runPrefix(run)),
+        REQUESTS_MAX,
+        (pack) => objects.retain(pack, knownSeconds),
+      );
     return knownSeconds;
   }
   for await (const marks of Marks.passes(store, [root]))
     for await (const page of listPacks(objects))
-      await inParallel(page, REQUESTS_MAX, async ({ id, generations }) => {
-        const needed = marks.packs.get(id);
-        if (needed !== undefined) await objects.retain(await currentGeneration(store, generations, needed), untilSeconds);
+      await inParallel(page, REQUESTS_MAX, async (pack) => {
+        if (marks.packs.has(pack.id))
+          for (const object of await currentGenerations(store, pack, marks)) await objects.retain(object, untilSeconds);
       });
   return untilSeconds;
 }

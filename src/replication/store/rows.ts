@@ -53,6 +53,7 @@ function numberAt(key: string, start: number): number {
 }
 
 export const rowKey = (id: NodeId, kind: number, rest = ''): string => numberText(id) + String.fromCharCode(kind) + rest;
+export const idOf = (key: string): NodeId => numberAt(key, 0);
 export const kindOf = (key: string): number => key.charCodeAt(NUMBER_BYTES);
 export const xattrName = (key: string): string => key.slice(KEY_HEAD_BYTES);
 

@@ -9,7 +9,7 @@ import { inParallel } from '../../base/async/in-parallel.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { MERGE_WIDTH, NODE_CACHE_BYTES, TREE_NODE_BYTES } from '../limits.js';
 import { type Extent, getExtent, putExtent, rank } from './packs/pack-format.js';
-import type { PackReader } from './packs/pack-reader.js';
+import { ignoreDamage, type PackReader } from './packs/pack-reader.js';
 import type { PackWriter } from './packs/pack-writer.js';
 
 /** The encoded extent of a node. It is empty for the empty tree. */
@@ -28,6 +28,8 @@ export interface TreeNode extends Items {
 /** Rows of one leaf, and the key from which more may follow. */
 export interface Page extends Items {
   readonly next: string | undefined;
+  /** The rows up to `next` cannot be read. */
+  readonly isDamaged?: boolean;
 }
 
 export class Edits {
@@ -88,24 +90,38 @@ export class Trees {
     return node;
   }
 
-  /** Returns the first rows from `from` up to `to`. There may be none although more follow. */
-  async page(root: NodeRef, from: string, to: string): Promise<Page> {
+  /** Returns undefined if the node's pack is damaged. */
+  readableNode(ref: NodeRef): Promise<TreeNode | undefined> {
+    return this.node(ref).catch(ignoreDamage);
+  }
+
+  /**
+   * Returns the first rows from `from` up to `to`. There may be none although more follow.
+   * @param skipsDamage returns a damaged page for a node that cannot be read
+   */
+  async page(root: NodeRef, from: string, to: string, skipsDamage = false): Promise<Page> {
     let next: string | undefined;
-    let node = this.#nodes.get(root) ?? (await this.node(root));
-    while (node.height > 0) {
+    for (let [ref, height] = [root, -1]; ;) {
+      const node = this.#nodes.get(ref) ?? (await (skipsDamage ? this.readableNode(ref) : this.node(ref)));
+      if (node === undefined) return { keys: [], values: [], next, isDamaged: true };
+      if (height >= 0 && node.height !== height) throw new DecodeError('invalid height in a tree');
+      if (node.height === 0) {
+        const [start, end] = [countBelow(node.keys, from), countBelow(node.keys, to)];
+        return { keys: node.keys.slice(start, end), values: node.values.slice(start, end), next };
+      }
       const at = Math.max(1, rank(node.keys, from));
-      const ref = node.values[at - 1] ?? '';
-      next = node.keys[at] ?? next;
-      const child = this.#nodes.get(ref) ?? (await this.node(ref));
-      if (child.height !== node.height - 1) throw new DecodeError('invalid height in a tree');
-      node = child;
+      if ((node.keys[at] ?? to) < to) next = node.keys[at];
+      [ref, height] = [node.values[at - 1] ?? '', node.height - 1];
     }
-    const [start, end] = [countBelow(node.keys, from), countBelow(node.keys, to)];
-    return {
-      keys: node.keys.slice(start, end),
-      values: node.values.slice(start, end),
-      next: next !== undefined && next < to ? next : undefined,
-    };
+  }
+
+  /** Yields all pages of a range, also the damaged ones. */
+  async *readablePages(root: NodeRef, from = '', to = '\xff'): AsyncGenerator<Page, void, undefined> {
+    for (let next: string | undefined = from; next !== undefined;) {
+      const page: Page = await this.page(root, next, to, true);
+      yield page;
+      next = page.next;
+    }
   }
 
   async *rows(root: NodeRef, from: string, to: string): AsyncGenerator<readonly [key: string, value: string], void, undefined> {

@@ -2,6 +2,7 @@
 import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { BackupReport, ReplicaReport } from '../../pool/backups/backup-report.js';
+import { damageText } from '../../pool/backups/damage-text.js';
 import { formatAgo, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
@@ -17,7 +18,9 @@ function Ago({ seconds }: { readonly seconds: number | null }) {
   );
 }
 
-function lookOf({ overdue, last_failure: failure, last_good: good, running }: BackupReport): [Tone, string] {
+function lookOf({ overdue, last_failure: failure, last_good: good, running, damage, risks = [] }: BackupReport): [Tone, string] {
+  if (damage) return [damage.newest ? 'danger' : 'warning', 'Damaged'];
+  if (risks.some(({ certain }) => certain)) return ['danger', 'At risk'];
   if (overdue) return ['danger', 'Overdue'];
   if (running !== null) return ['info', 'Running'];
   if (failure !== null) return ['warning', 'Failed'];
@@ -35,6 +38,8 @@ function BackupState({ backup }: { readonly backup: BackupReport }) {
       {running !== null && <Progress label={`Progress of backup ${name}`} value={running.fraction} />}
       {running !== null && <p class="muted small">{sentence(`it is ${progressText(running)}`)}</p>}
       {failure !== null && <p class="muted small break">{sentence(`The last run failed ${formatAgo(failure.at)}: ${failure.message}`)}</p>}
+      {!!backup.damage && <p class="muted small break">{sentence(damageText(backup.damage))}</p>}
+      {!!backup.risks?.length && <p class="muted small break">{backup.risks.map(({ message }) => message).join(' ')}</p>}
     </div>
   );
 }
@@ -56,6 +61,7 @@ const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
     cell: ({ every_seconds: every }) => <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span>,
   },
   { header: 'Last good copy', cell: ({ last_good: good }) => <Ago seconds={good?.at ?? null} /> },
+  { header: 'Last complete reading', cell: ({ verified_at: at = null }) => <Ago seconds={at} /> },
   { header: 'State', cell: (backup) => <BackupState backup={backup} /> },
 ];
 

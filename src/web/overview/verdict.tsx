@@ -1,5 +1,6 @@
 /** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
 import type { HealthProblem, StatusReport } from '../../monitoring/api/status-report.js';
+import { damageRemedy } from '../../pool/backups/damage-text.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
@@ -73,6 +74,14 @@ function adviceOf(status: StatusReport): Advice {
       headline: 'The pool is healthy, but a disk is about to fail.',
       remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`,
       onDisksPage: true,
+      isWarning: true,
+    };
+  const harmed = status.backups?.find(({ damage, risks = [] }) => !!damage || risks.some(({ certain }) => certain));
+  if (harmed !== undefined)
+    return {
+      headline: `The pool is healthy, but backup "${harmed.name}" is ${!harmed.damage ? 'at risk' : 'damaged'}.`,
+      remedy: damageRemedy(harmed, status.pool),
+      onDisksPage: false,
       isWarning: true,
     };
   const lagging = status.backups?.find(({ overdue }) => overdue) ?? status.backups?.find(({ last_failure: failure }) => failure !== null);

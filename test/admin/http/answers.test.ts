@@ -74,7 +74,7 @@ t.test('few operations were left out', async (t) => {
     'encryption-slots',
     'encryption-change',
   ];
-  const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more', 'backup-more', 'backup-promote'];
+  const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more', 'backup-more', 'backup-promote', 'backup-forget'];
   const onlyOnSocket = ['send', 'receive', 'backup-serve', 'stream-exchange'];
   t.same(
     new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))),

@@ -12,7 +12,7 @@ const OBJECT_BYTES = 1_000_000;
 /** Only real hardware has a SMART state. pool-metrics.test.ts covers this metric. */
 const NEEDS_HARDWARE = 'ostraka_disk_smart_failing';
 /** Only a pool with a backup has these. pool-metrics.test.ts covers them too. */
-const NEED_BACKUP = ['ostraka_backup_overdue', 'ostraka_backup_failed'];
+const NEED_BACKUP = ['ostraka_backup_overdue', 'ostraka_backup_failed', 'ostraka_backup_damaged', 'ostraka_backup_at_risk'];
 
 const s3 = await S3Pool.create(t);
 const { pool } = s3;

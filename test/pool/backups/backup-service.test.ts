@@ -193,5 +193,5 @@ t.test('a check does not pass a directory that has snapshots, but has received n
   t.same((await check()).problems, ['The target has no point in time.']);
   await vault.pool.namespace.mkdir(ROOT, 'copy', 0o755, root);
   await vault.pool.namespace.snapshots.create('own');
-  t.same(await check(), { points: 0, read_bytes: 0, problems: ['The target has no point in time.'] });
+  t.has(await check(), { points: 0, read_bytes: 0, problems: ['The target has no point in time.'] });
 });

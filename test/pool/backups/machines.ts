@@ -10,15 +10,19 @@ import { BackupService, type Settings } from '../../../src/pool/backups/backup-s
 import type { TargetAccess } from '../../../src/pool/backups/definitions.js';
 import type { RunResult } from '../../../src/pool/backups/results.js';
 import { ServedSession, type ServeOptions } from '../../../src/pool/backups/serve.js';
-import type { Work } from '../../../src/pool/backups/site.js';
 import { SshTarget } from '../../../src/pool/backups/ssh-target.js';
-import type { Target } from '../../../src/pool/backups/target.js';
+import { storeOptions, StoreTarget } from '../../../src/pool/backups/store-target.js';
+import type { Target, TargetOptions } from '../../../src/pool/backups/target.js';
 import { BytePipe } from '../../../src/replication/byte-pipe.js';
 import { parseSshAddress } from '../../../src/replication/ssh/address.js';
 import type { Connection } from '../../../src/replication/ssh/channel.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { openPool, pattern, type Pool, type PoolSettings, ROOT, type Test, writeFile } from '../../namespace/fixture.js';
 import { describeTree } from '../../namespace/replicas/support.js';
+import type { TestBackup } from '../../replication/store/support.js';
+
+/** The address of `World.store`. */
+export const STORE = 's3://memory/backup';
 
 export const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
 
@@ -79,7 +83,17 @@ export class Machine extends BackupService {
     while (this.#busy.size > 0) await Promise.all([...this.#busy, systemClock.yield()]).then(() => systemClock.yield());
   }
 
-  override async withTarget<T>(access: TargetAccess, limit: number | undefined, work: Work, use: (target: Target) => Promise<T>) {
+  override async withTarget<T>(
+    access: TargetAccess,
+    limit: number | undefined,
+    work: Omit<TargetOptions, 'random'>,
+    use: (target: Target) => Promise<T>,
+  ) {
+    if (access.address === STORE) {
+      const options = { ...work, random: this.site.random, limit };
+      const store = await must(this.world.store, 'a store').open(storeOptions(access, options));
+      return use(new StoreTarget(store, options)).finally(() => store.close());
+    }
     const address = parseSshAddress(access.address);
     const connection = must(this.world.machines.get(address.host), address.host).connect();
     const target = new SshTarget(address, connection, { ...work, random: this.site.random, limit });
@@ -144,6 +158,7 @@ export class World {
   /** It begins at 2023-11-14 22:13:20 UTC. */
   readonly clock = new RunningClock();
   readonly machines = new Map<string, Machine>();
+  store: TestBackup | undefined;
 
   constructor(private readonly t: Test) {}
 

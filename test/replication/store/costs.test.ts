@@ -37,7 +37,7 @@ t.test('a restore of a part fetches only that part, and a run sends only the cha
     for (let id = directory + 1; id <= directory + 100; id++) changes.push(...file(id, `f${id}`, noise(id, KiB), directory));
   }
   const point = await save(await backup.open(), 'one', undefined, [...changes, ...file(2, 'large', large), ...file(3, 'small', small(3))]);
-  t.equal(backup.bucket.keys('packs/').length, 2, 'two thousand files share their objects');
+  t.equal(backup.bucket.keys('packs/').length, 3, 'two thousand files share their objects');
 
   const fetch = async (...path: string[]) => {
     const store = await backup.open();
@@ -78,7 +78,7 @@ t.test('an expiry frees space, and uploads only what is left of sparse packs', a
   const expiring = await backup.open();
   const { removedPoints, freedBytes } = await expiring.expire(points);
   t.equal(removedPoints, 3);
-  t.ok(freedBytes > 2 * MiB && backup.bucket.bytes() < 1.1 * MiB);
+  t.ok(freedBytes > 2 * MiB && backup.bucket.bytes() < 1.15 * MiB);
   t.ok(expiring.traffic.sentBytes < 24 * KiB, `it sends ${expiring.traffic.sentBytes} bytes`);
   t.strictSame(await restoredAll(store), { four: { kept: digestOf(kept), rest: digestOf(rest) } }, 'a reader with old indexes follows');
   backup.bucket.requests.length = 0;

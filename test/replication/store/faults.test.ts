@@ -77,7 +77,7 @@ for (const isVersioned of byTier([false], [false, true]))
         assert.deepEqual((await (await backup.open()).check()).problems, [], what);
         assert.deepEqual(shapeOf(backup), shapeOf(clean), what);
         await save(await backup.open(), 'other', undefined, [top()]);
-        assert.equal(backup.bucket.keys('log/').length, 3, `${what}: only the points have records`);
+        assert.equal(backup.bucket.keys('log/').length, 2 * 3, `${what}: only the points have records`);
       }
       t.ok(places.length > 10);
     });
@@ -143,7 +143,7 @@ t.test('a manifest that arrives after its transfer was repeated is no point', as
 
 t.test('a store that returns to an earlier state', async (t) => {
   const { backup, two } = await twoPoints();
-  backup.bucket.set(recordKey(two.number), undefined);
+  for (const key of backup.bucket.keys(recordKey(two.number))) backup.bucket.set(key, undefined);
   await t.rejects(pump(await backup.open(), SENDERS.three), { code: 'ESTALE' }, 'a lost base needs a whole copy');
 
   backup.bucket.onAnswer = (request) => {
@@ -159,10 +159,11 @@ t.test('a listing that lacks a record', async (t) => {
   const { backup, one, two } = await twoPoints();
   const { bucket } = backup;
   const before = bucket.keys();
-  bucket.hidden.add(recordKey(one.number));
+  const hide = (number: number) => bucket.hidden.add(recordKey(number)).add(`${recordKey(number)}.2`);
+  hide(one.number);
   await t.rejects((await backup.open()).expire([], { isThorough: true }), { code: 'EIO', message: /its listing lacks/ });
   t.same(bucket.keys(), before, 'the sweep deletes nothing');
-  bucket.hidden.add(recordKey(two.number + 2));
+  hide(two.number + 2);
   await t.rejects(pump(await backup.open(), SENDERS.three), { code: 'EIO' }, 'a point that cannot be listed is no success');
 });
 

@@ -101,7 +101,7 @@ async function history(test: Test, seed: number): Promise<number> {
   }
   await store.expire(points);
   assert.deepEqual(backup.bucket.keys('packs/'), []);
-  assert.equal(backup.bucket.keys('log/').length, 1);
+  assert.equal(backup.bucket.keys('log/').length, 2);
   return points.length;
 }
 

@@ -89,5 +89,5 @@ t.test('no name, content, attribute or account reaches the store', async (t) => 
   for (const secret of [directory, name, attribute, value, snapshot, '/top', content.subarray(0, 16), accounts.subarray(0, 16), master])
     t.notOk(stored.includes(secret));
   t.notOk(stored.includes(master, 'hex'));
-  for (const each of bucket.keys()) t.match(each, /^(ostraka-backup\.[12]|log\/\d{10}|packs\/[\da-f]{8}\/[\da-f]{12}-0{8})$/);
+  for (const each of bucket.keys()) t.match(each, /^(ostraka-backup\.[12]|log\/\d{10}(\.2)?|packs\/[\da-f]{8}\/[\da-f]{12}-0{7}[01])$/);
 });

@@ -47,6 +47,12 @@ export class MemoryBucket {
     content.writeUInt8(content.readUInt8(at) ^ 1, at);
   }
 
+  /** Changes the content of an object as a failing disk does, without a new version or time. */
+  alter(key: string, change: (content: Buffer) => Buffer): void {
+    const version = must(this.objects.get(key)?.[0], key);
+    version.content = change(Buffer.from(version.content ?? ''));
+  }
+
   keys(prefix = ''): string[] {
     return [...this.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
   }
@@ -122,7 +128,9 @@ export class MemoryBucket {
       list: ({ prefix, token = '' }) =>
         request(`LIST ${prefix}`, () => {
           const keys = this.keys(prefix).filter((key) => key > token && !this.hidden.has(key) && this.get(key) !== undefined);
-          const objects = keys.slice(0, this.pageKeys).map((key) => ({ key, bytes: this.get(key)?.length ?? 0 }));
+          const objects = keys
+            .slice(0, this.pageKeys)
+            .map((key) => ({ key, bytes: this.get(key)?.length ?? 0, modifiedMs: Number(this.objects.get(key)?.at(-1)?.id) }));
           return { objects, prefixes: [], next: keys.length > this.pageKeys ? objects.at(-1)?.key : undefined };
         }),
       versions: {

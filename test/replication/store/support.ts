@@ -142,6 +142,7 @@ export async function restored(store: BackupStore, point: Point, path?: readonly
   for await (const changes of (await store.outgoing(point, path)).changes())
     for (const change of changes)
       if (change.kind === 'data') change.data.copy(content, change.offset);
+      else if (change.kind === 'lost') content.fill('lost', change.offset, change.offset + change.bytes);
       else if (change.kind === 'node') {
         const { id, place, attributes } = change;
         const at = place.kind === 'name' ? `${paths.get(place.parent) ?? '?'}/${place.name}` : '';

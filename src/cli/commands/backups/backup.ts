@@ -4,6 +4,7 @@ import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
+import { needsConfirmation } from '../../shared/parameters.js';
 import { formatTime, present } from '../../shared/values.js';
 import { add } from './add.js';
 import { changeKey, testKey } from './keys.js';
@@ -12,7 +13,7 @@ import { existingPath } from './places.js';
 import { restore } from './restore.js';
 import { sheet } from './sheet.js';
 import { serve } from './streams.js';
-import { outcomeOf, progressBar } from './transfers.js';
+import { incompleteLines, outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
 
@@ -20,7 +21,9 @@ const run = remoteCommand('run', 'run a backup now', {
   takes: { ...BACKUP, '--force': "over ssh, replace the other directory's own files or changes; a snapshot there keeps them" },
   help: `
 A run takes a snapshot, and sends what has changed since the last run. If it is
-interrupted, the next run continues where it stopped.`,
+interrupted, the next run continues where it stopped. It then verifies the copy,
+reads a share of the backup back, and sends again what is missing. The exit code
+is 10 if the copy lacks files, which the command names.`,
   examples: ['photos vault'],
 }).action(async ({ output, pool, open }, { backup: name, force = false }) => {
   const { ran } = await open(async (client) => {
@@ -28,14 +31,20 @@ interrupted, the next run continues where it stopped.`,
     return outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
   });
   const result = must(ran, 'it has run');
-  const { at, sent_bytes: sent, is_full: isFull, resumed, expired_points: expired } = result;
+  const { at, sent_bytes: sent, is_full: isFull, resumed, expired_points: expired, repaired_objects: repaired = 0 } = result;
   const details = present(
     `sent ${formatBytes(sent)}`,
     resumed ? 'continuing an interrupted transfer' : isFull ? 'a full copy' : 'only the changes',
     expired > 0 && `${plural(expired, 'older point')} expired`,
+    repaired > 0 && `${plural(repaired, 'object')} repaired`,
   );
   output.warnings(result.notes);
   output.line(`Backup "${name}" has the state of ${formatTime(at)}: ${details.join(', ')}.`);
+  reportIncomplete(
+    output,
+    result.incomplete,
+    `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}".`,
+  );
   output.result({ pool, name, ...result });
 });
 
@@ -46,21 +55,59 @@ const check = remoteCommand('check', 'prove that a backup restores', {
     '--quick': 'in a store, read the lists of files, but not their data',
   },
   help: `
-From a store, the pool fetches and verifies everything that each point needs.
-Over ssh, the other machine reads its newest state completely. The exit code is
-7 if something would not restore. If that is the newest point, the next run
-sends everything again.`,
+From a store, the pool fetches and verifies everything that each point needs,
+and repairs what parity and second copies allow. Over ssh, the other machine
+reads its newest state completely. The exit code is 7 if something would not
+restore. The status then shows that, and the next run sends the data again.`,
   examples: ['photos cloud'],
 }).action(async ({ output, pool, open }, { backup: name, latest = false, quick = false }) => {
   const { checked } = await open(async (client) => {
     await client.request({ verb: 'backup-check', name, latest, quick });
     return outcomeOf(client, progressBar(output));
   });
-  const { points, read_bytes: bytes, problems } = must(checked, 'it has checked');
-  const verdict = problems.length > 0 ? `has ${plural(problems.length, 'problem')}` : quick ? 'is complete' : 'restores';
-  output.lines([...problems, `Backup "${name}" ${verdict}. The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.`]);
+  const {
+    points,
+    read_bytes: bytes,
+    problems,
+    damaged_points: damaged = [],
+    repaired_objects: repaired = 0,
+    notes = [],
+  } = must(checked, 'it has checked');
+  const verdict =
+    problems.length > 0 ? `has ${plural(problems.length, 'problem')}` : quick ? 'has all its objects, whose data was not read' : 'restores';
+  output.warnings(notes);
+  output.lines(problems);
+  for (const { point, incomplete } of damaged)
+    if (incomplete !== undefined) output.lines([`Point ${point} lacks data of:`, ...incompleteLines(incomplete)]);
+  if (repaired > 0) output.line(`Repaired ${plural(repaired, 'object')} in the store.`);
+  output.line(`Backup "${name}" ${verdict}. The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.`);
   output.result({ pool, name, ...checked });
   if (problems.length > 0) process.exitCode = exitCodes.found.code;
+});
+
+const forget = remoteCommand('forget', "remove points in time from a backup's store", {
+  takes: {
+    ...BACKUP,
+    '[POINT]': 'a point as "ostraka backup list" names it',
+    '--damaged': 'all points that do not restore completely',
+    '--yes': 'make the change',
+  },
+  help: `
+A damaged point still restores its other files, and this command gives those up.
+The last copy and the last good copy always stay.`,
+  examples: ['photos cloud 17 --yes', 'photos cloud --damaged --yes'],
+}).action(async ({ output, pool, open, usage }, { backup: name, point, damaged = false, yes }) => {
+  if ((point === undefined) !== damaged) usage('give either a point or --damaged');
+  if (!yes) throw needsConfirmation('The files that only these points have would be deleted permanently.');
+  const { forgot } = await open(async (client) => {
+    await client.request({ verb: 'backup-forget', name, points: point === undefined ? 'damaged' : [point] });
+    return outcomeOf(client, progressBar(output));
+  });
+  const result = must(forgot, 'it has removed them');
+  output.warnings(result.notes);
+  output.line(`Removed ${plural(result.removed_points, 'point')} from backup "${name}".`);
+  output.result({ pool, name, ...result });
+  if (point !== undefined && result.removed_points === 0) process.exitCode = exitCodes.refused.code;
 });
 
 const remove = remoteCommand('remove', 'stop making a backup, and keep what its target has', {
@@ -98,4 +145,4 @@ Example:
   ostraka backup add photos vault --to ssh://vault/tank/photos --every 1h
   ostraka backup run photos vault
   ostraka backup restore photos --from vault --into old --at yesterday`,
-}).of([add, run, list, check, restore, sheet, testKey, changeKey, remove, promote, serve]);
+}).of([add, run, list, check, restore, sheet, testKey, changeKey, forget, remove, promote, serve]);

@@ -1,36 +1,51 @@
 /** `ostraka backup list`: shows the backups and replicas of a pool, or the points in time at a target. */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
+import { backupWarnings } from '../../../monitoring/api/copies-text.js';
 import type { BackupReport, CopiesReport, ReplicaReport } from '../../../pool/backups/backup-report.js';
+import { shortId } from '../../../pool/backups/choose-point.js';
 import { Meter } from '../../../pool/backups/meter.js';
 import { normaliseTarget, withTarget } from '../../../pool/backups/open-target.js';
 import type { PointReport } from '../../../pool/backups/results.js';
 import { isSshAddress } from '../../../replication/ssh/address.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
-import type { Cell, Output } from '../../shared/output.js';
+import type { Cell } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
 import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
 
-function stateOf({ running, last_failure: failure, overdue, last_good: good }: BackupReport): string {
+function stateOf({ running, last_failure: failure, overdue, last_good: good, damage, risks = [] }: BackupReport): string {
   if (running !== null) return running.fraction === null ? running.step : `${running.step} ${Math.floor(running.fraction * 100)} %`;
+  if (damage) return 'damaged';
+  if (risks.some(({ certain }) => certain)) return 'at risk';
   return failure !== null ? 'failed' : overdue ? 'overdue' : good === null ? 'new' : 'ok';
 }
 
 function backupRow(backup: BackupReport): Cell[] {
   const { name, path, every_seconds: every, keep, last_good: good, target } = backup;
   const interval = every === null ? null : formatDuration(every).replace(/ 0 \w+$/, '');
-  return [name, path, interval, keep ?? 'all', good === null ? 'none' : formatSince(good.at), stateOf(backup), target];
+  return [
+    name,
+    path,
+    interval,
+    keep ?? 'all',
+    good === null ? 'none' : formatSince(good.at),
+    !backup.verified_at ? 'not yet' : formatSince(backup.verified_at),
+    stateOf(backup),
+    target,
+  ];
 }
 
 function replicaRow({ path, source, state_at: at, received_at: received, transfer }: ReplicaReport): Cell[] {
   return [path, source?.path, at === null ? null : formatTime(at), received === null ? null : formatSince(received), transfer];
 }
 
-function printCopies(output: Output, { backups, replicas }: CopiesReport): void {
-  if (backups.length > 0) output.table(['BACKUP', 'PATH', 'EVERY', 'KEEP', 'LAST COPY', 'STATE', 'TO'], backups.map(backupRow));
+function printCopies({ output, pool }: Session, { backups, replicas }: CopiesReport): void {
+  if (backups.length > 0)
+    output.table(['BACKUP', 'PATH', 'EVERY', 'KEEP', 'LAST COPY', 'READ BACK', 'STATE', 'TO'], backups.map(backupRow));
   else output.line('There are no backups. Define one with "ostraka backup add".');
   for (const { name, last_failure: failure } of backups)
     if (failure !== null) output.line(`Backup "${name}" failed ${formatSince(failure.at)}: ${failure.message}`);
+  for (const backup of backups) output.lines(backupWarnings(backup, pool));
   if (replicas.length === 0) return;
   output.line();
   output.table(['REPLICA', 'SOURCE', 'STATE OF', 'RECEIVED', 'TRANSFER'], replicas.map(replicaRow));
@@ -79,13 +94,21 @@ export const list = remoteCommand('list', "list a pool's backups and replicas, o
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
   if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
   const points = from !== undefined ? await pointsAt(session, from, file) : name === undefined ? undefined : await pointsOf(session, name);
-  if (points === undefined) return printCopies(output, await session.ask({ verb: 'backup-list' }));
-  const row = ({ point, at, files, bytes, added_bytes: added }: PointReport): Cell[] => [
+  if (points === undefined) return printCopies(session, await session.ask({ verb: 'backup-list' }));
+  const row = ({ point, at, files, bytes, added_bytes: added, pool: source, damaged }: PointReport): Cell[] => [
     point,
     formatTime(at),
     files,
     formatSize(bytes),
     formatSize(added),
+    source && shortId(source),
+    damaged === true ? 'damaged' : null,
   ];
-  return output.list(points, 'The target has no point in time.', ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED'], row, [2, 3, 4]);
+  return output.list(
+    points,
+    'The target has no point in time.',
+    ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED', 'SOURCE', 'NOTE'],
+    row,
+    [2, 3, 4],
+  );
 });

@@ -6,7 +6,7 @@ import { isSshAddress } from '../../../replication/ssh/address.js';
 import { remoteCommand } from '../../shared/command.js';
 import { formatTime, nowMs } from '../../shared/values.js';
 import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock } from './places.js';
-import { outcomeOf, progressBar } from './transfers.js';
+import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 function parseAt(text: string): number | undefined {
   if (/^\s*(latest|newest|last)\s*$/i.test(text)) return undefined;
@@ -20,6 +20,7 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
     '--into <DIR>': { about: 'a new or empty directory', required: true },
     '--at <TIME>': { about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"', parse: parseAt },
     '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
+    '--source <ID>': { about: 'take the points of this pool, if the store has those of several', conflicts: ['point'] },
     '--path <PATH>': 'only this directory or file, from the top of what was copied',
     ...KEY_FILE,
     ...LIMIT,
@@ -34,12 +35,21 @@ writable. If the command is interrupted, run it again to continue.`,
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
   ],
-}).action(async (session, { from, at, point, path = '/', backupKeyFile: file, limit, accounts = false, ...given }) => {
+}).action(async (session, { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, ...given }) => {
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseTarget(from) : undefined;
   if (address !== undefined && isSshAddress(address)) refuseKey(file);
   const { received } = await session.open(async (client) => {
-    const request = { verb: 'backup-restore', into: await newPath(session, client, given.into), path, at, point, limit, accounts } as const;
+    const request = {
+      verb: 'backup-restore',
+      into: await newPath(session, client, given.into),
+      path,
+      at,
+      point,
+      source,
+      limit,
+      accounts,
+    } as const;
     if (address === undefined || isSshAddress(address)) await client.request({ ...request, ...(address ? { address } : { name: from }) });
     else {
       const credentials = ownCredentials(session, address);
@@ -51,5 +61,10 @@ writable. If the command is interrupted, run it again to continue.`,
   const result = must(received, 'it has restored');
   output.warnings(result.notes);
   output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}. Snapshot "${result.snapshot}" keeps it too.`);
+  reportIncomplete(
+    output,
+    result.incomplete,
+    'All other files are restored. A missing range fails with EIO. An earlier point or another backup may have it.',
+  );
   output.result({ pool, ...result });
 });

@@ -10,7 +10,7 @@ import { command, type Session } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';
 import { formatTime } from '../../shared/values.js';
 import { existingPath, newPath } from './places.js';
-import { exchange, progressBar } from './transfers.js';
+import { exchange, progressBar, reportIncomplete } from './transfers.js';
 
 /** The stream is out of order, foreign, altered or truncated. */
 const STREAM_FAULTS = ['ESTALE', 'EXDEV', 'EBADMSG', 'ENODATA'];
@@ -41,6 +41,7 @@ its base. "ostraka backup" does all of this on a schedule.`,
     return exchange(client, { to: process.stdout }, progressBar(output));
   });
   const result = must(sent, 'it has sent');
+  reportIncomplete(output, result.incomplete, 'The stream has all other files.');
   if (output.wantsJson) output.note(JSON.stringify({ pool, ...result }));
   else if (process.stderr.isTTY) output.note(`Sent ${formatBytes(result.sent_bytes)} of snapshot "${result.snapshot}".`);
 });
@@ -91,6 +92,7 @@ truncated, altered, out of order or from another tree.`,
     const result = must(received, 'it has received');
     output.warnings(result.notes);
     output.line(`${into} now has the state of ${formatTime(result.state_at)}. Snapshot "${result.snapshot}" keeps it.`);
+    reportIncomplete(output, result.incomplete, 'Their missing ranges fail with EIO. Once the sender has them again, send the whole tree.');
     return output.result({ pool, ...result });
   }, options);
 });

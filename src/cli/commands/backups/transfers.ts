@@ -5,11 +5,14 @@ import type { Outcome } from '../../../admin/backups/transfer-task.js';
 import { CONTROL_LINE_BYTES_MAX } from '../../../admin/limits.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../durability/jobs/progress.js';
 import type { TransferProgress } from '../../../pool/backups/backup-report.js';
+import { INCOMPLETE, type Incomplete } from '../../../pool/backups/results.js';
 import { BytePipe, writeAll } from '../../../replication/byte-pipe.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';
 
@@ -20,7 +23,10 @@ type Show = (progress: TransferProgress) => void;
 
 export function progressBar(output: Output): Show {
   const rate = new Progress(systemClock);
-  return ({ step, done_bytes: done, total_bytes: total, fraction, seconds_left: secondsLeft }) => {
+  let cause: string | undefined;
+  return ({ step, done_bytes: done, total_bytes: total, fraction, seconds_left: secondsLeft, retrying }) => {
+    if (retrying !== undefined && cause === undefined) output.warning(`${retrying}; trying again for some minutes.`);
+    cause = retrying;
     // The average would take long to forget the time before the first bytes, or between two batches.
     if (done < rate.doneBytes || rate.doneBytes === 0) rate.restart(done, 0);
     else if (done > rate.doneBytes) rate.advance(done - rate.doneBytes);
@@ -34,10 +40,26 @@ export function progressBar(output: Output): Show {
 /** Waits for the transfer that the last request has begun. @throws its error */
 export async function outcomeOf(client: Client, show?: Show): Promise<Outcome> {
   for (;;) {
-    const { progress, outcome } = await client.request({ verb: 'backup-more' });
+    const { progress, outcome } = await client.request({ verb: 'backup-more' }).catch((thrown: unknown) => {
+      // A daemon of an earlier release does not know the field, and never fails in this way.
+      if (!isErrno(thrown, INCOMPLETE)) throw thrown;
+      return client.request({ verb: 'backup-more', incomplete: true });
+    });
     if (outcome !== null) return outcome;
     show?.(progress);
   }
+}
+
+export function incompleteLines({ count, paths }: Incomplete): string[] {
+  return [...paths, ...(count > paths.length ? [`and ${count - paths.length} more`] : [])].map((line) => `  ${line}`);
+}
+
+/** Names the files that a transfer has not carried whole, and sets the exit code. */
+export function reportIncomplete(output: Output, incomplete: Incomplete | undefined, remedy: string): void {
+  if (incomplete === undefined) return;
+  output.warning(`the copy is incomplete, because ${plural(incomplete.count, 'file')} could not be read whole:`);
+  for (const line of [...incompleteLines(incomplete), remedy]) output.note(line);
+  process.exitCode = exitCodes.incomplete.code;
 }
 
 function untilChange(pipe: BytePipe): Promise<void> {

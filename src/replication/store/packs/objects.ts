@@ -2,13 +2,16 @@
  * The objects of a backup store, with or without versions. A backup never overwrites a key, so the oldest version of a key is the true one,
  * whatever versions and delete markers others have put on top of it.
  */
+import { Buffer } from 'node:buffer';
 import { lengthOf } from '../../../base/data/bytes.js';
-import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import type { ListedObject } from '../../../disk/object/object-client.js';
-import { statusOf } from '../../../disk/s3/failures.js';
+import { StoreError, statusOf } from '../../../disk/s3/failures.js';
 import type { Protection, Risk, VersionCursor, VersionedClient } from '../../../disk/s3/versioned-client.js';
+import { DAMAGED_PACKS_MAX, UNREADABLE_ROUNDS } from '../../limits.js';
+import { Retries, type RetryOptions } from '../../retries.js';
 
-export interface ObjectOptions {
+export interface ObjectOptions extends RetryOptions {
   readonly address: string;
   /** Ends every call on the store with ECANCELED. What was uploaded stays for the next transfer. */
   readonly signal?: AbortSignal | undefined;
@@ -23,7 +26,27 @@ export interface StoredObject extends ListedObject {
   readonly others?: readonly string[];
 }
 
+/** The other objects that are tried, to tell whether a failure concerns only one. */
+const PROBES_MAX = 3;
+
+function transienceOf(error: OperatingError): StoreError['transience'] {
+  return error instanceof StoreError ? error.transience : error.cause instanceof OperatingError ? transienceOf(error.cause) : undefined;
+}
+
+/** Whether a store may fail in this way on an object that it has lost. A slow link or a gateway's failure says nothing about one. */
+function mayConcernObject(error: OperatingError): boolean {
+  const transience = transienceOf(error);
+  if (transience === undefined) return error.code === 'EIO' || error.code === 'EACCES';
+  return ['failed', 'unavailable', 'unreachable'].includes(transience) && ![502, 504].includes(statusOf(error) ?? 0);
+}
+
 export class Objects {
+  /** It is set once the store has proved to be the right one. Before that, a failure is more likely a wrong address. */
+  outlastsOutages = false;
+  /** Is told of each object that is created or deleted. */
+  onChange: ((object: StoredObject, sign: 1 | -1) => void) | undefined;
+  /** The store's answer for each object that it cannot serve. */
+  readonly #unreadable = new Map<string, string>();
   readonly traffic = { sentBytes: 0, fetchedBytes: 0 };
   #protection: Protection = { isVersioned: false, hasLock: false };
   readonly #abort = (): void => this.client.close();
@@ -62,7 +85,8 @@ export class Objects {
   /** @param what completes a sentence about the object */
   damage(key: string, what: string): OperatingError {
     const hint = 'Put the object back if you have a copy. "ostraka backup check" shows which points in time need it.';
-    return this.failure('EBADMSG', `the backup's object ${key} ${what}`, hint);
+    const cause = this.#unreadable.get(key);
+    return this.failure('EBADMSG', `the backup's object ${key} ${cause === undefined ? what : `cannot be read: ${cause}`}`, hint);
   }
 
   unlisted(what: string): OperatingError {
@@ -75,14 +99,17 @@ export class Objects {
     if (signal?.aborted === true) throw this.failure('ECANCELED', 'the work on the backup was cancelled');
   }
 
-  async #call<T>(request: () => Promise<T>): Promise<T> {
-    this.throwIfAborted();
-    try {
-      return await request();
-    } catch (thrown) {
-      const error = asOperatingError(thrown);
+  async #call<T>(request: () => Promise<T>, isWorthRetry = (): boolean => false): Promise<T> {
+    for (const retries = new Retries(this.options); ;) {
       this.throwIfAborted();
-      throw statusOf(error) === 413 ? this.failure(error.code, error.message, 'Allow requests of 16 MiB there.') : error;
+      try {
+        return await request();
+      } catch (thrown) {
+        const error = asOperatingError(thrown);
+        this.throwIfAborted();
+        if (transienceOf(error) !== undefined && (this.outlastsOutages || isWorthRetry())) await retries.after(error);
+        else throw statusOf(error) === 413 ? this.failure(error.code, error.message, 'Allow requests of 32 MiB there.') : error;
+      }
     }
   }
 
@@ -90,19 +117,43 @@ export class Objects {
   async create(key: string, content: readonly Uint8Array[]): Promise<void> {
     await this.#call(() => this.client.create(key, content, { pace: this.options.throttle, needsChecksum: true }));
     this.traffic.sentBytes += lengthOf(content);
+    this.onChange?.({ key, bytes: lengthOf(content) }, 1);
   }
 
-  /** Returns undefined if the object is gone. */
+  /** Runs writes without which the caller can go on. Returns the reason if the store refuses them, and throws if it is out of reach. */
+  async tryToWrite(write: () => Promise<unknown>): Promise<string | undefined> {
+    const error = await write().then(() => undefined, asOperatingError);
+    if (error !== undefined && (error.code === 'ECANCELED' || error.code === 'ENOTCONN' || transienceOf(error) !== undefined)) throw error;
+    return error?.message;
+  }
+
+  /** Returns undefined if the object is gone, and no bytes if the store keeps failing on this object alone. */
   read({ key, version }: Pick<StoredObject, 'key' | 'version'>, offset: number, bytes: number): Promise<Buffer | undefined> {
-    return this.#call(async () => {
+    let rounds = 0;
+    const failed = async (thrown: unknown): Promise<Buffer | undefined> => {
+      const error = asOperatingError(thrown);
+      if (error.code === 'ENOENT') return undefined;
+      rounds = mayConcernObject(error) && (await this.#servesOthers(key)) ? rounds + 1 : 0;
+      if (rounds < (transienceOf(error) === undefined || this.#unreadable.has(key) ? 1 : UNREADABLE_ROUNDS)) throw error;
+      if (this.#unreadable.size < DAMAGED_PACKS_MAX) this.#unreadable.set(key, error.message);
+      return Buffer.alloc(0);
+    };
+    const request = async (): Promise<Buffer | undefined> => {
       await this.options.throttle?.(bytes);
-      const content = await this.client.read(key, { offset, bytes }, undefined, version).catch((thrown: unknown) => {
-        if (!isErrno(thrown, 'ENOENT')) throw thrown;
-        return undefined;
-      });
+      const content = await this.client.read(key, { offset, bytes }, undefined, version).catch(failed);
       this.traffic.fetchedBytes += content?.length ?? 0;
       return content;
-    });
+    };
+    return this.#call(request, () => rounds > 0);
+  }
+
+  /** Whether another object of the same kind can be read now. */
+  async #servesOthers(key: string): Promise<boolean> {
+    const { objects = [] } = (await this.client.list({ prefix: /^[^/.]*./.exec(key)?.[0] ?? '' }).catch(ignoreFailure)) ?? {};
+    const others = objects.filter((other) => other.key !== key && other.isArchived !== true && !this.#unreadable.has(other.key));
+    for (const other of others.slice(-PROBES_MAX))
+      if ((await this.client.read(other.key, { offset: 0, bytes: 1 }).catch(ignoreFailure)) !== undefined) return true;
+    return false;
   }
 
   /** Yields the objects in the order of their keys, a page at a time. */
@@ -144,11 +195,13 @@ export class Objects {
   }
 
   /** Deletes an object with all its versions. Returns false if Object Lock retains it. */
-  async delete({ key, version, others = [] }: StoredObject): Promise<boolean> {
+  async delete(object: StoredObject): Promise<boolean> {
+    const { key, version, others = [] } = object;
     try {
       if (version === undefined) await this.#call(() => this.client.delete([key]));
       // The true version goes last, so that no other takes its place.
       else for (const each of [...others, version]) await this.#call(() => this.client.versions.delete(key, each));
+      this.onChange?.(object, -1);
       return true;
     } catch (thrown) {
       if (this.#protection.hasLock && isErrno(thrown, 'EACCES')) return false;

@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
+import { READ_BYTES, WINDOW_CHANGES } from '../../limits.js';
 import type { Objects, StoredObject } from './objects.js';
 import { SALT_BYTES, tableBytes } from './sealer.js';
 
@@ -41,6 +42,7 @@ export interface ListedPack {
 
 const hex8 = (value: number): string => value.toString(16).padStart(8, '0');
 export const newPackId = (run: number, random: Random): PackId => hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
+export const firstPackId = (run: number): PackId => hex8(run).padEnd(2 * ID_BYTES, '0');
 export const runOf = (id: PackId): number => parseInt(id.slice(0, 8), 16);
 export const runPrefix = (run: number): string => `packs/${hex8(run)}/`;
 export const packPrefix = (id: PackId): string => runPrefix(runOf(id)) + id.slice(8);
@@ -92,6 +94,35 @@ export function rank<T extends number | string>(sorted: readonly T[], value: T):
 export function covers(ranges: Ranges, start: number, end: number): boolean {
   const at = rank(ranges, start);
   return at % 2 === 1 && end <= (ranges[at] ?? 0);
+}
+
+export const coversAll = (ranges: Ranges, needed: Ranges): boolean => subtract(needed, ranges).length === 0;
+
+/** Returns the parts of `ranges` that lie outside `others`. */
+export function subtract(ranges: Ranges, others: Ranges): number[] {
+  const left: number[] = [];
+  for (const [start, end] of eachRange(ranges)) {
+    const [from, to] = [rank(others, start), rank(others, end - 1)];
+    if (from % 2 === 0) left.push(start);
+    for (let at = from; at < to; at++) left.push(others[at] ?? 0);
+    if (to % 2 === 0) left.push(end);
+  }
+  return left;
+}
+
+/** Yields the ranges of a pack as extents, in groups that fit one read. */
+export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Extent[], void, undefined> {
+  let [group, total] = [[] as Extent[], 0];
+  for (const [start, end] of eachRange(ranges))
+    for (let offset = start; offset < end;) {
+      const bytes = Math.min(end - offset, READ_BYTES - total);
+      group.push({ pack, offset, bytes });
+      [offset, total] = [offset + bytes, total + bytes];
+      if (total < READ_BYTES && group.length < WINDOW_CHANGES) continue;
+      yield group;
+      [group, total] = [[], 0];
+    }
+  if (group.length > 0) yield group;
 }
 
 export function addRange(ranges: number[], start: number, end: number): void {

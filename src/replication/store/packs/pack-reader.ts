@@ -1,4 +1,7 @@
-/** Reads extents from packs with ranged GETs. Every byte that it returns is authentic, and is the one that was written at that place. */
+/**
+ * Reads extents from packs with ranged GETs. Every byte that it returns is authentic, and is the one that was written at that place. If a
+ * pack is damaged, it fetches all its generations whole, repairs them in memory, and takes each frame from one that has it.
+ */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { inParallel } from '../../../base/async/in-parallel.js';
@@ -9,6 +12,7 @@ import { KiB } from '../../../base/limits.js';
 import * as limits from '../../limits.js';
 import type { Objects, StoredObject } from './objects.js';
 import {
+  addRange,
   covers,
   decodeIndex,
   eachRange,
@@ -17,15 +21,20 @@ import {
   type PackId,
   type PackIndex,
   packKey,
+  type PackObject,
   packPrefix,
   rangeBytes,
+  type Ranges,
   rank,
+  subtract,
 } from './pack-format.js';
+import { repaired, shardsBySize } from './parity.js';
 import { blockBytes, decodeFrames, frameOffsets, type Sealer } from './sealer.js';
 
 /** One generation of a pack. A position is an offset in the bytes that it keeps. */
 export interface OpenPack extends PackIndex {
-  readonly object: Pick<StoredObject, 'key' | 'version'>;
+  /** With `body`, the bytes come from there and not from the store. */
+  readonly object: Pick<StoredObject, 'key' | 'version'> & { readonly body?: Buffer };
   readonly key: Buffer;
   readonly contentBytes: number;
   /** The position of each range. */
@@ -35,11 +44,38 @@ export interface OpenPack extends PackIndex {
   readonly offsets: Uint32Array;
 }
 
+/** A generation that was read whole. */
+export interface Inspection {
+  readonly object: PackObject;
+  /** It is undefined if the index cannot be read. */
+  readonly pack: OpenPack | undefined;
+  /** The ranges that can be read, also by means of the parity. */
+  readonly readable: Ranges;
+  readonly isIntact: boolean;
+}
+
+/** Bytes at an offset of a pack. */
+export interface Found {
+  readonly offset: number;
+  readonly data: Buffer;
+}
+
+const bodyBytesOf = ({ indexBytes, offsets }: OpenPack): number => indexBytes + (offsets.at(-1) ?? 0);
+
+export const hasWholeSize = (pack: OpenPack, { bytes }: StoredObject): boolean => shardsBySize(bodyBytesOf(pack), bytes) !== undefined;
+
+/** Returns undefined for damage, and throws any other failure. */
+export function ignoreDamage(thrown: unknown): undefined {
+  if (!isErrno(thrown, 'EBADMSG')) throw thrown;
+}
+
 /** Rejects with EBADMSG if a pack is missing or altered. */
 export class PackReader {
   readonly #packs = new LRUCache<PackId, Promise<OpenPack>>({ maxSize: limits.INDEX_CACHE_BYTES });
   readonly #frames = new LRUCache<string, Promise<Buffer>>({ maxSize: limits.FRAME_CACHE_BYTES });
   readonly #reading = new Semaphore(limits.READING_BYTES_MAX);
+  readonly #damaged = new LRUCache<PackId, Promise<Inspection[]>>({ maxSize: limits.DAMAGED_CACHE_BYTES });
+  readonly #inspecting = new Semaphore(limits.INSPECTIONS_MAX);
 
   constructor(
     private readonly objects: Objects,
@@ -66,14 +102,18 @@ export class PackReader {
     }
   }
 
+  tryToOpen(object: OpenPack['object']): Promise<OpenPack | undefined> {
+    return this.open(object).catch(ignoreDamage);
+  }
+
   async #get(object: OpenPack['object'], offset: number, bytes: number): Promise<Buffer> {
-    const content = await this.objects.read(object, offset, bytes);
+    const content = object.body?.subarray(offset, offset + bytes) ?? (await this.objects.read(object, offset, bytes));
     if (content === undefined) throw this.objects.damage(object.key, 'is missing');
     return content;
   }
 
-  /** Returns the oldest generation, which holds all that any later one does. */
-  find(id: PackId): Promise<OpenPack> {
+  /** Returns the first generation, or else the newest that opens. */
+  #find(id: PackId): Promise<OpenPack> {
     const known = this.#packs.get(id);
     if (known !== undefined) return known;
     const found = this.objects.protection.isVersioned
@@ -92,26 +132,96 @@ export class PackReader {
     this.#packs.set(id, Promise.resolve(pack), { size });
   }
 
+  /** Lists the generations, oldest first. */
+  async generationsOf(id: PackId): Promise<PackObject[]> {
+    const all: PackObject[] = [];
+    for await (const page of listPacks(this.objects, packPrefix(id))) all.push(...page.flatMap(({ generations }) => generations));
+    return all;
+  }
+
+  /** Reads and verifies all bytes of a generation. */
+  inspect(object: PackObject): Promise<Inspection> {
+    return this.#inspecting.run(async () => {
+      const stored = Buffer.alloc(Math.min(object.bytes, limits.PACK_OBJECT_BYTES_MAX));
+      for (let at = 0; at < stored.length; at += limits.READ_BYTES)
+        (await this.objects.read(object, at, Math.min(limits.READ_BYTES, stored.length - at)))?.copy(stored, at);
+      const { body = stored, wasIntact = true } = repaired(stored) ?? {};
+      const pack = await this.tryToOpen({ ...object, body });
+      if (pack === undefined) return { object, pack, readable: [], isIntact: false };
+      const damaged: number[] = [];
+      await this.#findDamage(pack, 0, pack.offsets.length - 1, damaged);
+      const isIntact = wasIntact && damaged.length === 0 && body.length === bodyBytesOf(pack) && object.isArchived !== true;
+      return { object, pack, readable: subtract(pack.ranges, damaged), isIntact };
+    });
+  }
+
+  /** Adds the range of each frame that is not authentic. */
+  async #findDamage(pack: OpenPack, first: number, end: number, damaged: number[]): Promise<void> {
+    const { frameBytes, positions, ranges, contentBytes } = pack;
+    if ((end - first) * frameBytes <= limits.READ_BYTES && (await this.#fetch(pack, first, end).catch(ignoreDamage)) !== undefined) return;
+    if (end - first > 1) {
+      const middle = (first + end) >>> 1;
+      await this.#findDamage(pack, first, middle, damaged);
+      return this.#findDamage(pack, middle, end, damaged);
+    }
+    const offsetOf = (position: number, at = rank(positions, position) - 1): number =>
+      (ranges[2 * at] ?? 0) + position - (positions[at] ?? 0);
+    addRange(damaged, offsetOf(first * frameBytes), offsetOf(Math.min(contentBytes, end * frameBytes) - 1) + 1);
+  }
+
+  /** Inspects all generations, oldest first, and keeps the result for later reads. */
+  inspectAll(id: PackId): Promise<Inspection[]> {
+    const known = this.#damaged.get(id);
+    if (known !== undefined) return known;
+    const found = this.generationsOf(id).then((all) => inParallel(all, 1, (object) => this.inspect(object)));
+    this.#damaged.set(id, found, { size: KiB });
+    found.then(
+      (all) => {
+        const bytes = all.reduce((sum, { object }) => sum + object.bytes, KiB);
+        this.#damaged.set(id, Promise.resolve(all), { size: Math.min(bytes, limits.DAMAGED_CACHE_BYTES) });
+      },
+      () => this.#damaged.delete(id),
+    );
+    return found;
+  }
+
+  forget(id: PackId): void {
+    this.#damaged.delete(id);
+    this.#packs.delete(id);
+  }
+
+  /** Returns the parts of an extent that any of the generations has, in order. */
+  async salvage(generations: readonly Inspection[], { pack: id, offset, bytes }: Extent): Promise<Found[]> {
+    const found: Found[] = [];
+    let left = [offset, offset + bytes];
+    for (const { pack, readable } of generations) {
+      if (pack === undefined) continue;
+      for (const [start, end] of eachRange(subtract(left, (left = subtract(left, readable)))))
+        for (const data of await this.readFrom(pack, [{ pack: id, offset: start, bytes: end - start }]))
+          found.push({ offset: start, data });
+    }
+    return found.sort((a, b) => a.offset - b.offset);
+  }
+
   /** Tries each generation that the store has now. */
   async #withAny<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
     let failure = this.objects.damage(packKey(id, 0), 'is missing');
-    for await (const page of listPacks(this.objects, packPrefix(id)))
-      for (const object of page.flatMap(({ generations }) => generations))
-        try {
-          const pack = await this.open(object);
-          const result = await use(pack);
-          this.#remember(id, pack);
-          return result;
-        } catch (thrown) {
-          if (!isErrno(thrown, 'EBADMSG')) throw thrown;
-          failure = asOperatingError(thrown);
-        }
+    for (const object of (await this.generationsOf(id)).reverse())
+      try {
+        const pack = await this.open(object);
+        const result = await use(pack);
+        this.#remember(id, pack);
+        return result;
+      } catch (thrown) {
+        if (!isErrno(thrown, 'EBADMSG')) throw thrown;
+        failure = asOperatingError(thrown);
+      }
     throw failure;
   }
 
   /** A sweep may have rewritten the pack since its index was read. */
   async #with<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
-    const pack = await this.find(id).catch((thrown: unknown) => {
+    const pack = await this.#find(id).catch((thrown: unknown) => {
       this.#packs.delete(id);
       throw thrown;
     });
@@ -164,20 +274,32 @@ export class PackReader {
     return read.flat();
   }
 
-  /** Reads extents of any packs, past the cache of frames. */
-  async readAll(extents: readonly Extent[]): Promise<Map<Extent, Buffer>> {
-    const [byPack, found] = [new Map<PackId, Extent[]>(), new Map<Extent, Buffer>()];
+  /** Reads extents of any packs, past the cache of frames. It leaves out the parts that cannot be read. */
+  async readAll(extents: readonly Extent[]): Promise<Map<Extent, Found[]>> {
+    const [byPack, found] = [new Map<PackId, Extent[]>(), new Map<Extent, Found[]>()];
     for (const extent of extents) if (byPack.get(extent.pack)?.push(extent) === undefined) byPack.set(extent.pack, [extent]);
     await inParallel([...byPack], limits.REQUESTS_MAX, async ([id, own]) => {
       own.sort((a, b) => a.offset - b.offset);
-      const read = await this.#with(id, (pack) => this.readFrom(pack, own));
-      own.forEach((extent, at) => found.set(extent, read[at] as Buffer));
+      const read = this.#damaged.has(id) ? undefined : await this.#with(id, (pack) => this.readFrom(pack, own)).catch(ignoreDamage);
+      if (read !== undefined) return own.forEach((extent, at) => found.set(extent, [{ offset: extent.offset, data: read[at] as Buffer }]));
+      const generations = await this.inspectAll(id);
+      for (const extent of own) found.set(extent, await this.salvage(generations, extent));
     });
     return found;
   }
 
   /** Reads one small extent through the cache of frames. */
-  readCached({ pack: id, offset, bytes }: Extent): Promise<Buffer> {
+  async readCached(extent: Extent): Promise<Buffer> {
+    const read = this.#damaged.has(extent.pack) ? undefined : await this.#readFrames(extent).catch(ignoreDamage);
+    if (read !== undefined) return read;
+    const generations = await this.inspectAll(extent.pack);
+    const content = Buffer.concat((await this.salvage(generations, extent)).map(({ data }) => data));
+    if (content.length === extent.bytes) return content;
+    const key = generations[0]?.object.key;
+    throw this.objects.damage(key ?? packKey(extent.pack, 0), key === undefined ? 'is missing' : 'was altered');
+  }
+
+  #readFrames({ pack: id, offset, bytes }: Extent): Promise<Buffer> {
     return this.#with(id, async (pack) => {
       const position = this.#positionOf(pack, offset, bytes);
       const [first, end] = [Math.floor(position / pack.frameBytes), Math.ceil((position + bytes) / pack.frameBytes)];

@@ -3,9 +3,10 @@ import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../../base/errors.js';
-import { ENCODE_BYTES, ENCODES_MAX, PACK_BYTES, PACK_CONTENT_BYTES, UPLOADS_MAX } from '../../limits.js';
+import { DATA_FRAME_BYTES, ENCODE_BYTES, ENCODES_MAX, PACK_BYTES, PACK_CONTENT_BYTES, UPLOADS_MAX } from '../../limits.js';
 import type { Objects } from './objects.js';
 import { encodeIndex, type Extent, newPackId, type PackId, packKey, type Ranges } from './pack-format.js';
+import { parityOf } from './parity.js';
 import { encodeFrames, type Sealer, storedBytesMax } from './sealer.js';
 
 /** Work that runs beside its caller. The first failure is thrown by every later `below`. */
@@ -33,7 +34,12 @@ export class Pending {
   }
 }
 
-/** Builds one generation of one pack in memory. */
+interface Destination {
+  readonly objects: Objects;
+  readonly parityShards: number;
+}
+
+/** Builds the content of one pack in memory. */
 export class PackBuilder {
   contentBytes = 0;
   /** What has been encoded so far. */
@@ -49,7 +55,7 @@ export class PackBuilder {
   /** @param spare is shared by packs with frames of one size. Their buffers live long enough for V8 to collect them only late. */
   constructor(
     private readonly sealer: Sealer,
-    private readonly frameBytes: number,
+    private readonly frameBytes = DATA_FRAME_BYTES,
     private readonly spare: Buffer[] = [],
   ) {
     this.#salt = sealer.newSalt();
@@ -93,16 +99,30 @@ export class PackBuilder {
     return this.#encoding.below(ENCODES_MAX);
   }
 
-  /** Returns the object's size. @param ranges the offsets that the appended bytes have */
-  async upload(objects: Objects, key: string, ranges: Ranges): Promise<number> {
+  /**
+   * Writes each copy as a generation of its own, from `first` on. Returns the sum of their sizes.
+   * @param ranges the offsets that the appended bytes have
+   */
+  async upload(
+    to: Destination,
+    id: PackId,
+    ranges: Ranges,
+    { first, copies }: { readonly first: number; readonly copies: number },
+  ): Promise<number> {
     this.#encode();
     await this.#encoding.below(1);
     const table = Buffer.concat(this.#parts.map((part) => part.table));
-    const index = await this.sealer.sealBlock(key, encodeIndex({ salt: this.#salt, frameBytes: this.frameBytes, ranges, table }));
-    const content = [index, ...this.#parts.splice(0).map((part) => part.stored)];
-    await objects.create(key, content);
+    const index = encodeIndex({ salt: this.#salt, frameBytes: this.frameBytes, ranges, table });
+    const frames = this.#parts.splice(0).map((part) => part.stored);
+    let bytes = 0;
+    for (let generation = first; generation < first + copies; generation++) {
+      const body = [await this.sealer.sealBlock(packKey(id, generation), index), ...frames];
+      const content = [...body, ...parityOf(body, to.parityShards)];
+      await to.objects.create(packKey(id, generation), content);
+      bytes += lengthOf(content);
+    }
     this.spare.push(...this.#held.splice(0));
-    return lengthOf(content);
+    return bytes;
   }
 }
 
@@ -114,9 +134,10 @@ export class PackWriter {
   readonly #spare: Buffer[] = [];
 
   constructor(
-    private readonly store: { readonly objects: Objects; readonly sealer: Sealer; readonly random: Random },
+    private readonly store: Destination & { readonly sealer: Sealer; readonly random: Random },
     private readonly run: number,
     private readonly frameBytes: number,
+    private readonly copies = 1,
   ) {}
 
   /** `data` must not be empty. It is copied. */
@@ -144,7 +165,7 @@ export class PackWriter {
     if (this.#open === undefined) return;
     const { id, builder } = this.#open;
     this.#open = undefined;
-    const upload = builder.upload(this.store.objects, packKey(id, 0), [0, builder.contentBytes]);
+    const upload = builder.upload(this.store, id, [0, builder.contentBytes], { first: 0, copies: this.copies });
     this.#uploads.add(upload.then((bytes) => (this.uploadedBytes += bytes)));
   }
 
