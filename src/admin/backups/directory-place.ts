@@ -37,24 +37,28 @@ export function judgeDirectory(path: string, { mounts, configured, disks }: Surr
   return warnings;
 }
 
-/** A daemon with open files in its own mount could not exit after a crash. @throws OperatingError EINVAL */
-export async function refuseOwnMount({ mount }: Pick<Host, 'mount'>, address: string): Promise<void> {
-  const place = await mount?.place();
-  if (place === undefined) return;
-  const [mounts, { path }] = [await mountTable(), await (await pathResolver())(address)];
-  if (mountOf(mounts, path)?.device === mountOf(mounts, place)?.device)
-    refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');
-}
-
-/** Returns warnings about the directory of a new backup. @throws OperatingError */
-export async function checkDirectory(host: Host, address: string, isEncrypted: boolean, signal: AbortSignal): Promise<string[]> {
-  await refuseOwnMount(host, address);
-  // Opening it makes an automounter mount the disk.
-  const touch = async (path: string): Promise<void> => (await HeldDirectory.open(path, host.clock, signal)).close();
+/**
+ * Opens a directory, or else its parent. That makes an automounter mount the disk, and finds a hung one without Node's thread pool.
+ * @throws OperatingError ENXIO if neither exists; EINVAL if it is in the pool's own mount
+ */
+export async function reachDirectory({ mount, clock }: Host, address: string, signal: AbortSignal): Promise<void> {
+  const [place, mounts] = [await mount?.place(), await mountTable()];
+  const refuseOwnMount = (path: string): void => {
+    if (place !== undefined && mountOf(mounts, path)?.device === mountOf(mounts, place)?.device)
+      refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');
+  };
+  refuseOwnMount(address);
+  const touch = async (path: string): Promise<void> => (await HeldDirectory.open(path, clock, signal)).close();
   await touch(address).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'ENXIO')) throw thrown;
     return touch(dirname(address));
   });
+  refuseOwnMount((await (await pathResolver())(address)).path);
+}
+
+/** Returns warnings about the directory of a new backup. @throws OperatingError */
+export async function checkDirectory(host: Host, address: string, isEncrypted: boolean, signal: AbortSignal): Promise<string[]> {
+  await reachDirectory(host, address, signal);
   const resolver = await pathResolver();
   const real = async (path: string): Promise<string> => (await resolver(path)).path;
   const disks = host.pool.diskSet.membership.members.map(({ directory }) => directory).filter(isDirectoryAddress);

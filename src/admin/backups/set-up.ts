@@ -12,7 +12,7 @@ import { storeHeaderSchema } from '../../replication/store/api.js';
 import { always, operation } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
-import { refuseOwnMount } from './directory-place.js';
+import { reachDirectory } from './directory-place.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
 
 export const setUpOperations = [
@@ -25,14 +25,14 @@ export const setUpOperations = [
     discloses: true,
     request: { address, credentials },
     answer: v.object({
-      header: about('It is null if the place is empty, or is a directory that does not exist.', v.nullable(storeHeaderSchema)),
+      header: about('It is null if the place is empty, or is a directory that does not exist yet.', v.nullable(storeHeaderSchema)),
     }),
     audit: { fields: ['address'], when: always },
     async run(host, request, { connection }) {
       const { backups } = host;
       const access = { ...request, address: normaliseTarget(request.address) };
       const isDirectory = isDirectoryAddress(access.address);
-      if (isDirectory) await refuseOwnMount(host, access.address);
+      if (isDirectory) await backups.perform(connection, ({ signal }) => reachDirectory(host, access.address, signal));
       const header = await backups
         .perform(connection, (work) => backups.storeHeader(access, work))
         .catch((thrown: unknown) => {

@@ -76,6 +76,13 @@ export function limitWait(clock: Clock, limitMs: number, action: () => void): Ca
   };
 }
 
+/** Resolves with the result of `work`, or with undefined after `limitMs`. It keeps the process alive, also if the work does not. */
+export function resultWithin<T>(limitMs: number, work: Promise<T>): Promise<T | undefined> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<undefined>((resolve) => (timer = setTimeout(resolve, limitMs, undefined)));
+  return Promise.race([work, late]).finally(() => clearTimeout(timer));
+}
+
 /** The machine's randomness. */
 export const systemRandom: Random = {
   bytes: (count) => randomBytes(count),

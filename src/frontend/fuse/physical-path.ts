@@ -4,7 +4,7 @@
  */
 import { readlink } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
-import { type Cancel, systemClock } from '../../base/async/clock.js';
+import { resultWithin } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { probePath } from '../../base/native/native-fuse.js';
 import { mountTable } from './mount-table.js';
@@ -21,13 +21,7 @@ export interface PhysicalPath {
 }
 
 async function answers(mountpoint: string): Promise<boolean> {
-  let cancel: Cancel | undefined;
-  const late = new Promise<undefined>((resolve) => (cancel = systemClock.after(PROBE_LIMIT_MS, () => resolve(undefined))));
-  try {
-    return (await Promise.race([probePath(mountpoint), late])) !== undefined;
-  } finally {
-    cancel?.();
-  }
+  return (await resultWithin(PROBE_LIMIT_MS, probePath(mountpoint))) !== undefined;
 }
 
 /** Returns a function that resolves paths against the current mount table. It probes each mount at most once. */
