@@ -256,6 +256,19 @@ export const APPLY_RETRY_MS = 5000;
 export const SEND_AHEAD_BYTES_MAX = 4 * MiB;
 export const SEND_AHEAD_BATCHES_MAX = 8;
 
+/** The stored ranges that a sender remembers, at about 50 bytes each. They describe 2 TiB of large files, or half a million small ones. */
+export const SENT_RANGES_MAX = 2 ** 20;
+/** The chunks that a receiver remembers, at 16 bytes each. They describe 4 TiB of large files, or two million small ones. */
+export const SPOOLED_CHUNKS_MAX = 2 ** 22;
+/** The least size of a range that those tables take while they are half empty, and when they are nearly full. */
+export const SHARED_BYTES_MIN = PACK_EXTENT_BYTES_MIN;
+export const SHARED_BYTES_MAX = 1 * MiB;
+/** The blobs that an incremental sender looks for in its base, at about 100 bytes each. */
+export const BASE_SEARCH_BLOBS_MAX = 2 ** 18;
+/** Scanning an extent takes about as long as sending this many bytes. A search may always cost as much as sending the second amount. */
+export const BASE_SEARCH_ROW_BYTES = 128;
+export const BASE_SEARCH_BYTES_MIN = 2 * MiB;
+
 /** The concurrent reads of all senders. */
 export const SEND_READS_MAX = 8;
 

@@ -44,7 +44,7 @@ function amountOf(changes: readonly Change[]): Amount {
 /** Gives each batch to `take`, and measures the whole transfer meanwhile. */
 export async function readChanges(
   outgoing: Outgoing,
-  { position: from, copiesData }: Pick<Incoming<unknown>, 'position' | 'copiesData'>,
+  { position: from, copiesData, takesShares }: Pick<Incoming<unknown>, 'position' | 'copiesData' | 'takesShares'>,
   { clock, gauge, signal }: Watch,
   take: (changes: readonly Change[]) => Promise<void> | void,
 ): Promise<void> {
@@ -52,11 +52,11 @@ export async function readChanges(
   let measuring: Promise<void> | undefined;
   const cancel = clock.after(MEASURE_AFTER_MS, () => {
     measuring = outgoing
-      .measure(ended.signal, from)
+      .measure(ended.signal, from, takesShares)
       .then(({ count, bytes }) => gauge.expect({ count: count - from.count, bytes }), ignoreFailure);
   });
   try {
-    for await (const changes of outgoing.changes(from, copiesData)) {
+    for await (const changes of outgoing.changes(from, copiesData, takesShares)) {
       signal.throwIfAborted();
       await take(changes);
       gauge.advance(amountOf(changes));

@@ -146,20 +146,31 @@ const streamOperations = [
     summary: 'Write a snapshot as a stream',
     access: 'socket',
     changes: true,
-    request: { snapshot: v.optional(text), since: v.optional(text), path: v.optional(path, '/'), resume: v.optional(text), accounts: off },
+    request: {
+      snapshot: v.optional(text),
+      since: v.optional(text),
+      path: v.optional(path, '/'),
+      resume: v.optional(text),
+      accounts: off,
+      plain: off,
+    },
     ...transfer,
     audit: { fields: ['snapshot', 'since', 'path', 'accounts'], answer: ['outcome'] },
-    async run(host, { snapshot = '', since, resume, accounts, ...request }, { connection }) {
-      const [{ site }, { resumed, send }] = [host.backups, await streams()];
+    async run(host, { snapshot, since, resume, accounts, plain, ...request }, { connection }) {
+      const [{ site }, { resumed, send, withoutSnapshot }] = [host.backups, await streams()];
       const named = (name: string) =>
         host.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
       const what =
         resume === undefined
-          ? { snapshot: named(snapshot), since: since === undefined ? since : named(since), path: namesOf(request.path) }
+          ? {
+              snapshot: snapshot === undefined ? withoutSnapshot(site) : named(snapshot),
+              since: since === undefined ? since : named(since),
+              path: namesOf(request.path),
+            }
           : await resumed(site, resume);
       return TransferTask.begin(host, connection, async (work, { output }) => ({
-        sent: await send(site, { ...what, accounts }, output, work),
+        sent: await send(site, { ...what, accounts, plain }, output, work),
       }));
     },
   }),

@@ -23,6 +23,8 @@ import {
   type NamePlace,
   type NodeAttributes,
   type Place,
+  SHARE_PATH_BYTES_MAX,
+  type ShareChange,
   type StructureChange,
   type VersionPlace,
 } from './tree-changes.js';
@@ -44,11 +46,12 @@ const U32_MAX = 2 ** 32 - 1;
 /** FIFO, character device, directory, block device, regular file, symbolic link and socket. */
 const FILE_TYPES = [1, 2, 4, 6, 8, 10, 12].map((type) => type << 12);
 /** The number of a kind is its place in this list. */
-const KINDS = ['locate', 'unlink', 'node', 'update', 'xattr', 'link', 'marker', 'bucket', 'keep', 'lost', 'data'] as const;
+const KINDS = ['locate', 'unlink', 'node', 'update', 'xattr', 'link', 'marker', 'bucket', 'keep', 'lost', 'data', 'share'] as const;
 const PLACE_KINDS = ['top', 'name', 'version'] as const;
 
 /** A change as its record describes it. */
-export type ChangeRecord = StructureChange | { readonly kind: 'keep' | 'lost' | 'data'; readonly offset: number; readonly bytes: number };
+export type ChangeRecord =
+  StructureChange | ShareChange | { readonly kind: 'keep' | 'lost' | 'data'; readonly offset: number; readonly bytes: number };
 
 function check(holds: boolean, what: string): void {
   if (!holds) throw new DecodeError(`invalid ${what}`);
@@ -170,12 +173,36 @@ export function getBucket(reader: ByteReader): CarriedBucket {
   return bucket;
 }
 
+function putShare(to: ByteWriter, { offset, bytes, node, from, inBase }: ShareChange): void {
+  to.varint(offset).varint(bytes).varint(node).varint(from);
+  to.u8(inBase === undefined ? 0 : inBase.version === undefined ? 1 : 2);
+  if (inBase !== undefined) putName(to, inBase.path.join('/'));
+  if (inBase?.version !== undefined) putName(to, inBase.version.key).varint(inBase.version.id);
+}
+
+function getShare(reader: ByteReader, offset: number, bytes: number): ShareChange {
+  const [node, from, form] = [reader.varint(), upTo(reader, FILE_BYTES_MAX - bytes, 'offset'), upTo(reader, 2, 'place')];
+  if (form === 0) return { kind: 'share', offset, bytes, node, from };
+  const names = getName(reader, SHARE_PATH_BYTES_MAX, 'path');
+  const path = names === '' ? [] : names.split('/');
+  check(
+    path.every(({ length }) => length > 0 && length <= NAME_BYTES_MAX),
+    'path',
+  );
+  const version = form === 2 ? { key: getName(reader, KEY_BYTES_MAX, 'key'), id: upTo(reader, VERSION_MAX, 'version id') } : undefined;
+  return { kind: 'share', offset, bytes, node, from, inBase: { path, version } };
+}
+
+/** Tells from the first byte of a record whether it is a `share`. */
+export const isShareRecord = (record: Buffer): boolean => KINDS[record[0] ?? 0] === 'share';
+
 export function putChange(to: ByteWriter, change: ChangeRecord): void {
   to.u8(KINDS.indexOf(change.kind));
   if ('id' in change) to.varint(change.id);
   if ('place' in change) putPlace(to, change.place);
   if ('attributes' in change) putAttributes(to, change.attributes);
-  if ('offset' in change) to.varint(change.offset).varint(change.bytes);
+  if (change.kind === 'share') putShare(to, change);
+  else if ('offset' in change) to.varint(change.offset).varint(change.bytes);
   else if (change.kind === 'unlink') to.u8(Number(change.isGone));
   else if (change.kind === 'node') to.varint(change.base).u8(Number(change.hasLinks));
   else if (change.kind === 'marker') putTime(to, change.deleted);
@@ -223,11 +250,12 @@ export function getChange(reader: ByteReader, dataBytesMax = CHANGE_DATA_BYTES_M
       return { kind, id: reader.varint(), bucket: getFlag(reader) ? getBucket(reader) : undefined };
     case 'keep':
     case 'lost':
+    case 'share':
     case 'data': {
       const offset = upTo(reader, FILE_BYTES_MAX, 'offset');
       const bytes = upTo(reader, Math.min(FILE_BYTES_MAX - offset, kind === 'data' ? dataBytesMax : Infinity), 'length');
       check(bytes > 0, 'length');
-      return { kind, offset, bytes };
+      return kind === 'share' ? getShare(reader, offset, bytes) : { kind, offset, bytes };
     }
     default:
       throw new DecodeError('a change of an unknown kind');

@@ -15,6 +15,9 @@ export type NodeId = number;
 /** The bytes of one `data` change. */
 export const CHANGE_DATA_BYTES_MAX = 1 * MiB;
 
+/** The bytes of the path in a `share` change, with its slashes. */
+export const SHARE_PATH_BYTES_MAX = 4096;
+
 export interface NodeAttributes {
   readonly mode: number;
   readonly uid: number;
@@ -60,13 +63,31 @@ export type Place = { readonly kind: 'top' } | NamePlace | VersionPlace;
 
 export type CarriedBucket = Omit<BucketRow, 'directory'>;
 
+/** The names from the top of a tree to a file, or to the bucket of an older version. */
+export interface TreePath {
+  readonly path: readonly string[];
+  readonly version?: { readonly key: string; readonly id: number } | undefined;
+}
+
+/** The range is as in `node` from the offset `from` on, where it has no hole. Only a receiver that is known to take this change gets it. */
+export interface ShareChange {
+  readonly kind: 'share';
+  readonly offset: number;
+  readonly bytes: number;
+  readonly node: NodeId;
+  readonly from: number;
+  /** Where the base has the node. Without it, earlier changes have described the range. */
+  readonly inBase?: TreePath | undefined;
+}
+
 /** These describe the content of the last `node`, in ascending order. What none of them covers is a hole. */
 export type ContentChange =
   /** The range is as in the node's `base`. */
   | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number }
   /** The sender cannot read the range. */
   | { readonly kind: 'lost'; readonly offset: number; readonly bytes: number }
-  | { readonly kind: 'data'; readonly offset: number; readonly bytes: number; readonly data: Buffer };
+  | { readonly kind: 'data'; readonly offset: number; readonly bytes: number; readonly data: Buffer }
+  | ShareChange;
 
 export type StructureChange =
   /** Says where the base has a node. It precedes every other use of that node, and a receiver that knows the ids can ignore it. */
@@ -98,7 +119,7 @@ export type StructureChange =
 export type Change = StructureChange | ContentChange;
 
 export function isContent(change: { readonly kind: string }): change is ContentChange {
-  return change.kind === 'data' || change.kind === 'keep' || change.kind === 'lost';
+  return change.kind === 'data' || change.kind === 'keep' || change.kind === 'lost' || change.kind === 'share';
 }
 
 /**

@@ -17,7 +17,7 @@ import type { ChangeRecord } from '../api/change-codec.js';
 import { sameTime } from '../api/file-clock.js';
 import { fileType, isDirectory, isRegular } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
-import type { NamePlace, NodeAttributes, NodeId, VersionPlace } from '../api/tree-changes.js';
+import type { NamePlace, NodeAttributes, NodeId, ShareChange, VersionPlace } from '../api/tree-changes.js';
 import { putExtent } from '../content/content.js';
 import { slices } from '../content/saved-ranges.js';
 import { PACK_EXTENT_BYTES_MIN, XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../limits.js';
@@ -25,13 +25,15 @@ import { deleteVersion, olderVersion } from '../objects/history.js';
 import { type Extents, SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { checkXattr } from '../tree/xattrs.js';
+import type { IdSet } from './id-set.js';
 import { withAttributes } from './node-attributes.js';
 import { inconsistent, type ReceiverParts } from './receipts.js';
 import { type LocalPlace, ReplicaLinks } from './replica-links.js';
 import { checkLockKept, type KeptLocks } from './replica-locks.js';
-import { spoolRow } from './spool.js';
+import { inodeAt } from './saved-tree.js';
+import { SPOOL_NODE, spoolRow } from './spool.js';
 
-/** `keep` and `lost` add any number of bytes at no cost. The pool's totals must stay exact, also after the changes are undone. */
+/** `keep`, `share` and `lost` add any number of bytes at no cost. The pool's totals must stay exact, also after the changes are undone. */
 const COUNTED_BYTES_MAX = 2 ** 51;
 
 /** Describes one list of records. */
@@ -43,6 +45,8 @@ export interface ApplyPlan {
   readonly origin?: SavedState | undefined;
   /** The spool of the data. */
   readonly data: Ino;
+  /** The new nodes that a `share` refers to. */
+  readonly sources?: Pick<IdSet, 'has'> | undefined;
   readonly locks: KeptLocks;
   readonly note: (text: string) => void;
 }
@@ -134,10 +138,10 @@ export class ApplyStep {
   }
 
   /** Writes the row `left` of an inode that has lost a link, or destroys the inode if that was its last. */
-  async drop(row: InodeRow, left: InodeRow): Promise<void> {
+  async drop(row: InodeRow, left: InodeRow, locks = this.plan.locks): Promise<void> {
     const { activeInodes } = this.parts;
     if (!isDirectory(row.mode) && left.links > 0) return this.change.putInode(left);
-    checkLockKept(this.plan.locks, row, undefined, this.now);
+    checkLockKept(locks, row, undefined, this.now);
     await (isDirectory(row.mode) ? activeInodes.remove(this.change, left) : activeInodes.unlinked(this.change, left));
   }
 
@@ -147,7 +151,8 @@ export class ApplyStep {
     if (occupant === undefined || occupant === ino) return occupant === ino;
     const row = occupant === (await this.#bound(id, 'base')) ? await this.links.row(occupant) : undefined;
     if (row === undefined || isDirectory(row.mode)) inconsistent('it adds a name that exists');
-    await this.drop(row, await this.links.remove(row, place));
+    // The publication compares a retained file with its replacement.
+    await this.drop(row, await this.links.remove(row, place), this.plan.locks === 'compliance' ? 'none' : this.plan.locks);
     return false;
   }
 
@@ -162,7 +167,7 @@ export class ApplyStep {
     const row = await this.#withAttributes(links.newRow(attributes.mode, attributes.size, this.now), attributes);
     await this.#vacate(id, local, row.ino);
     await links.add(row, local, true);
-    if (hasLinks || isDirectory(row.mode)) this.#bind(id, 'now', row.ino);
+    if (hasLinks || isDirectory(row.mode) || plan.sources?.has(id) === true) this.#bind(id, 'now', row.ino);
     this.#cursor.node = row.ino;
     if (plan.origin !== undefined) this.#cursor.base = id;
     else if (base !== 0) this.#cursor.base = (await this.#bound(base, 'base')) ?? inconsistent(`it uses the unknown node ${base}`);
@@ -230,14 +235,36 @@ export class ApplyStep {
     const row = await this.links.row(cursor.node || inconsistent('data belongs to no file'));
     const [start, end] = [record.offset + cursor.within, record.offset + record.bytes];
     if (!isRegular(row.mode) || start < cursor.offset || end > row.size) inconsistent('data overlaps, or lies past the end of its file');
-    const found = await this.#extentsFor(record.kind, start, end);
+    const found = await (record.kind === 'share' ? this.#shared(record, start) : this.#extentsFor(record.kind, start, end));
     this.#append(row, found.extents);
     if (record.kind === 'data') cursor.data += found.end - start;
     [cursor.offset, cursor.within] = [found.end, found.end < end ? found.end - record.offset : 0];
     return found.end === end;
   }
 
-  async #extentsFor(kind: ContentRecord['kind'], start: number, end: number): Promise<Extents> {
+  /** The extents of a lost range are shared like any others. */
+  async #shared({ node, from, offset, bytes, inBase }: ShareChange, start: number): Promise<Extents> {
+    const { plan, change } = this;
+    const state = inBase === undefined ? new SavedState(change, Infinity, this.parts.clock) : plan.base;
+    const row =
+      inBase === undefined
+        ? await change.inode(node === SPOOL_NODE ? plan.data : ((await this.#bound(node, 'now')) ?? 0))
+        : await state?.linkedInode(await inodeAt(state, plan.directory, inBase));
+    if (
+      state === undefined ||
+      row === undefined ||
+      !isRegular(row.mode) ||
+      from + bytes > (row.ino === this.#cursor.node ? offset : row.size)
+    )
+      inconsistent('it shares data that it has not brought');
+    const shift = offset - from;
+    const { extents, end } = await state.extents(row, { start: start - shift, end: from + bytes });
+    if (extents.reduce((sum, each) => sum + each.bytes, 0) < end + shift - start && node === SPOOL_NODE)
+      refuse('EIO', 'a part of the received data is missing');
+    return { extents: extents.map((extent) => ({ ...extent, offset: extent.offset + shift })), end: end + shift };
+  }
+
+  async #extentsFor(kind: Exclude<ContentRecord['kind'], 'share'>, start: number, end: number): Promise<Extents> {
     const { plan, parts } = this;
     if (kind === 'lost') return { extents: [{ kind: 'blob', offset: start, bytes: end - start, blob: GIVEN_UP, blobOffset: 0 }], end };
     if (kind === 'keep') {

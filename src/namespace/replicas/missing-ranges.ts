@@ -5,28 +5,18 @@ import { S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { NamePlace, VersionPlace } from '../api/tree-changes.js';
 import type { Span } from '../content/saved-ranges.js';
-import { olderVersion } from '../objects/history.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
-import { directoryOf, type SavedTree } from './saved-tree.js';
+import { inodeAt, type SavedTree } from './saved-tree.js';
 
 export async function missingAt(tree: SavedTree, place: NamePlace | VersionPlace, range: Span): Promise<MissingFile> {
-  const path = place.kind === 'name' ? [place.name] : [];
-  for (
-    let above = await tree.placeOfDirectory(directoryOf(place));
-    above.kind === 'name';
-    above = await tree.placeOfDirectory(above.parent)
-  )
-    path.unshift(above.name);
-  return { path, ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }), range };
+  return { ...(await tree.pathOf(place)), range };
 }
 
 /** Returns the missing range of each listed file that the tree has. */
 export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): Promise<Map<Ino, Span>> {
   const ranges = new Map<Ino, Span>();
   for (const { path, version, range } of files) {
-    let ino = tree.top;
-    for (const name of path) ino &&= (await tree.state.dirent(ino, name))?.ino ?? 0;
-    if (version !== undefined) ino &&= (await olderVersion(tree.state, ino, version.key, version.id))?.ino ?? 0;
+    const ino = await inodeAt(tree.state, tree.top, { path, version });
     if (ino !== 0 && range !== undefined) ranges.set(ino, range);
     await tree.pause();
   }

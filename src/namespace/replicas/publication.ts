@@ -22,8 +22,9 @@ import { Application } from './application.js';
 import { discardReceipt } from './discarding.js';
 import { asReceiver, changeReceipt, putReplica, type ReceiverParts, receivingAt } from './receipts.js';
 import type { KeptLocks } from './replica-locks.js';
+import { checkRetainedFiles } from './retained-files.js';
 import { SavedTree } from './saved-tree.js';
-import { readRecords, type SpooledRecord, spoolRow } from './spool.js';
+import { readRecords, sharedNodes, type SpooledRecord, spoolRow } from './spool.js';
 import { TreeDiff } from './tree-diff.js';
 
 /** These failures pass, so the work is tried again. Any other makes the receiver undo the changes. */
@@ -96,13 +97,15 @@ export class Publication {
     if (this.#row.receipt.cursor?.stage === 'clear') await this.#clear();
     const { transfer, data, records, before, work } = this.#row.receipt;
     const base = transfer.base && this.#state(this.#snapshot(work ?? before));
-    const application = new Application(parts, { directory, base, data, locks: 'compliance', note: this.#note });
     const file = await spoolRow(parts.metadataStore, records);
+    const sources = await sharedNodes(parts, file);
+    const application = new Application(parts, { directory, base, data, sources, locks: 'compliance', note: this.#note });
     for (let at; (at = must(this.#row.receipt.cursor, 'a cursor').record) < file.size;) {
       this.onProgress?.(at / file.size);
       await application.apply(await readRecords(parts, file, at));
     }
     await application.sweep();
+    await checkRetainedFiles(parts, directory, this.#snapshot(before), this.#row.adopted ? 'all' : 'compliance');
     if (directory === ROOT_INO && (await parts.metadataStore.dirent(directory, CONTROL_NAME)) !== undefined)
       this.#note(`The received /${CONTROL_NAME} hides the control directory, in which the mount shows the snapshots.`);
     await this.#flip();
@@ -112,7 +115,7 @@ export class Publication {
   async #clear(): Promise<void> {
     const { metadataStore } = this.parts;
     const { adopted, receipt } = this.#row;
-    const locks = adopted ? 'all' : 'compliance';
+    const locks = adopted ? 'others' : 'none';
     const cursor = newCursor('records');
     if (receipt.reverts !== undefined) {
       await this.#revert(this.#snapshot(receipt.reverts), locks);

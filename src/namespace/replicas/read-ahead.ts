@@ -1,21 +1,25 @@
 /** Turns the changes that a listing pushes into batches that a caller pulls, and reads the data of some batches in advance. */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { BlobId } from '../../base/data/ids.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
-import { GIVEN_UP } from '../../index/schema/extent-row.js';
+import { type Extent, GIVEN_UP } from '../../index/schema/extent-row.js';
 import {
   type Change,
   CHANGE_DATA_BYTES_MAX,
   type NamePlace,
   type Resumption,
+  type ShareChange,
   type StructureChange,
   type VersionPlace,
 } from '../api/tree-changes.js';
 import type { Span } from '../content/saved-ranges.js';
 import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
 import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
-import { type ExtentRead, ExtentReads, isUnreadable, type ReadParts } from './extent-reads.js';
+import { type ExtentRead, ExtentReads, isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
+import { IdSet } from './id-set.js';
+import type { SharedExtents } from './shared-extents.js';
 import type { ChangeSink } from './tree-diff.js';
 
 /** A batch ends at either size. */
@@ -25,7 +29,9 @@ const BATCH_ITEMS = 512;
 const READ_BYTES = 2 * MiB;
 
 type Link = NamePlace | VersionPlace;
-type Item = Exclude<Change, { kind: 'lost' }> | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
+type Shared = ShareChange & { readonly own: { readonly blob: BlobId; readonly file: SavedFile; readonly place: Link } };
+type Item =
+  Exclude<Change, { kind: 'lost' | 'share' }> | Shared | { readonly kind: 'read'; readonly read: ExtentRead; readonly place: Link };
 
 interface Batch {
   readonly items: Item[];
@@ -46,6 +52,8 @@ export class ReadAhead implements ChangeSink {
   readonly #ready: Batch[] = [];
   /** V8 would let about 60 MiB of these pile up. There are never more than were in use at once. */
   readonly #spare: Buffer[] = [];
+  /** The blobs of which a range was sent as lost. */
+  readonly #damaged = new IdSet();
   #readyBytes = 0;
   #open: Batch;
   #isListed = false;
@@ -59,6 +67,7 @@ export class ReadAhead implements ChangeSink {
     private readonly resumption: Resumption,
     private readonly mayReuse: boolean,
     private readonly onLost: (place: Link, range: Span) => Promise<void>,
+    private readonly sharing: SharedExtents | undefined,
   ) {
     this.#open = this.#newBatch();
   }
@@ -93,32 +102,50 @@ export class ReadAhead implements ChangeSink {
 
   async content(file: SavedFile, base: SavedFile | undefined, place: Link): Promise<void> {
     const { metadataStore } = this.parts;
+    await this.sharing?.begin(file, base, this.resumption.contentOffset);
     for (let at = this.resumption.contentOffset; at < file.row.size; await this.#room())
       at = await metadataStore.exclusively(async () => {
         const { pieces, end } = await piecesFrom(metadataStore.index, file, base, at);
         for (const piece of pieces) {
           if (piece.offset > at && this.#open.bytes >= BATCH_BYTES) return piece.offset;
           if (piece.kind === 'blob' && piece.blob !== GIVEN_UP && piece.bytes > READ_BYTES) {
-            await this.#addPiece({ ...piece, bytes: READ_BYTES }, place);
+            await this.#addPiece({ ...piece, bytes: READ_BYTES }, file, place);
             return piece.offset + READ_BYTES;
           }
-          await this.#addPiece(piece, place);
+          await this.#addPiece(piece, file, place);
         }
         return end;
       });
   }
 
-  async #addPiece(piece: Piece, place: Link): Promise<void> {
+  async #addPiece(piece: Piece, file: SavedFile, place: Link): Promise<void> {
     const open = this.#open;
     const { offset, bytes } = piece;
     const last = open.items.at(-1);
     if (piece.kind === 'keep' && last?.kind === 'keep' && last.offset + last.bytes === offset)
       open.items[open.items.length - 1] = { ...last, bytes: last.bytes + bytes };
     else if (piece.kind === 'keep') open.items.push(piece);
-    else {
-      open.items.push({ kind: 'read', read: await open.reads.add(piece), place });
-      open.bytes += Math.min(bytes, READ_BYTES);
-    }
+    else if (piece.kind === 'inline' || this.sharing === undefined) await this.#addRead(piece, place);
+    else
+      for (const part of await this.sharing.divide(file.row.ino, piece))
+        if (part.kind === 'share') open.items.push({ ...part, own: { blob: piece.blob, file, place } });
+        else await this.#addRead(part, place);
+  }
+
+  async #addRead(extent: Extent, place: Link): Promise<void> {
+    const open = this.#open;
+    open.items.push({ kind: 'read', read: await open.reads.add(extent), place });
+    open.bytes += Math.min(extent.bytes, READ_BYTES);
+  }
+
+  /** The source of a range in a damaged blob may be lost. That range is read instead, so that each file that lacks it is named. */
+  async #resolved({ own: { blob, file, place }, ...change }: Shared): Promise<ShareChange | Extract<Item, { kind: 'read' }>> {
+    if (change.inBase !== undefined || !this.#damaged.has(blob)) return change;
+    const { offset, bytes } = change;
+    const result = await readExtents(this.parts, file.state, file.row, { start: offset, end: offset + bytes }).catch((thrown: unknown) =>
+      asOperatingError(thrown),
+    );
+    return { kind: 'read', read: { extent: { kind: 'blob', offset, bytes, blob, blobOffset: 0 }, result }, place };
   }
 
   #newBatch(): Batch {
@@ -163,7 +190,8 @@ export class ReadAhead implements ChangeSink {
 
   async *#changesOf({ items }: Batch): AsyncGenerator<readonly Change[], void, undefined> {
     let [changes, bytes] = [[] as Change[], 0];
-    for (const item of items) {
+    for (const listed of items) {
+      const item = listed.kind === 'share' ? await this.#resolved(listed) : listed;
       if (item.kind !== 'read') {
         changes.push(item);
         continue;
@@ -172,6 +200,7 @@ export class ReadAhead implements ChangeSink {
       if (result instanceof OperatingError) {
         if (!isUnreadable(result)) throw result;
         const { offset, bytes: length } = item.read.extent;
+        if (item.read.extent.kind === 'blob') this.#damaged.add(item.read.extent.blob);
         await this.onLost(item.place, { start: offset, end: offset + length });
         changes.push({ kind: 'lost', offset, bytes: length });
         continue;

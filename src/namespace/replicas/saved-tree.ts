@@ -14,8 +14,9 @@ import { withAclId } from '../api/access-settings.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Snapshot } from '../api/snapshots.js';
-import type { NamePlace, Place, VersionPlace } from '../api/tree-changes.js';
+import type { NamePlace, Place, TreePath, VersionPlace } from '../api/tree-changes.js';
 import { DIRECTORY_DEPTH_MAX, PATH_DIRECTORIES_MAX } from '../limits.js';
+import { olderVersion } from '../objects/history.js';
 import { SavedState, type Source } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths } from '../snapshots/state-paths.js';
 import { nameOf } from '../transactions/entry-names.js';
@@ -42,6 +43,14 @@ function linkOfVersion({ bucket, key, version, order, ino, deleted }: VersionRow
 export function linkOfRow(row: Row): Link {
   if (row.key[0] === TABLES.version) return linkOfVersion(decodeVersion(row));
   return { place: { kind: 'name', ...nameInKey(row.key) }, ...decodeDirent(row.value) };
+}
+
+/** Returns 0 if the tree has no such file. */
+export async function inodeAt(state: SavedState, top: Ino, { path, version }: TreePath): Promise<Ino> {
+  let ino = top;
+  for (const name of path) ino &&= (await state.dirent(ino, name))?.ino ?? 0;
+  if (version !== undefined) ino &&= (await olderVersion(state, ino, version.key, version.id))?.ino ?? 0;
+  return ino;
 }
 
 export class SavedTree {
@@ -150,6 +159,13 @@ export class SavedTree {
     if (ino === this.top) return { kind: 'top' };
     const name = await this.#paths.directory(ino);
     return { kind: 'name', ...(name ?? refuse('EIO', `directory ${ino} has no name`, 'Run "ostraka check" on the pool.')) };
+  }
+
+  async pathOf(place: NamePlace | VersionPlace): Promise<TreePath> {
+    const path = place.kind === 'name' ? [place.name] : [];
+    for (let at = await this.placeOfDirectory(directoryOf(place)); at.kind === 'name'; at = await this.placeOfDirectory(at.parent))
+      path.unshift(at.name);
+    return { path, ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }) };
   }
 
   async #knownPlace(row: InodeRow): Promise<NamePlace | VersionPlace | undefined> {

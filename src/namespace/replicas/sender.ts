@@ -1,19 +1,24 @@
-/** The sending end of a transfer. It reads only snapshots, so it needs no lock for long and works on a read-only pool. */
+/** The sending end of a transfer. It reads snapshots, or present files that do not change, so it needs no lock for long and writes nothing. */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, crashOnBug, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, isErrno, refuse } from '../../base/errors.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
 import { MissingList, NO_FILES } from '../api/missing-files.js';
 import { fileType, isDirectory } from '../api/modes.js';
+import { isPresent } from '../api/present-files.js';
 import type { PoolOutgoing, ReadRange, SendOptions } from '../api/replicas.js';
 import { type Change, type Position, Resumption } from '../api/tree-changes.js';
+import type { Span } from '../content/saved-ranges.js';
+import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
+import { ancestry } from './admission.js';
 import { piecesFrom, type SavedFile } from './content-pieces.js';
 import { isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
 import { missingAt, rangesByInode } from './missing-ranges.js';
 import { ReadAhead } from './read-ahead.js';
 import { type Link, SavedTree } from './saved-tree.js';
+import { SharedExtents } from './shared-extents.js';
 import { type ChangeSink, TreeDiff, TreeListing } from './tree-diff.js';
 import { pathText, rowAt, stateOf } from './tree-states.js';
 
@@ -35,18 +40,21 @@ export class Sender implements PoolOutgoing {
     readonly transfer: Transfer,
     private readonly top: number,
     private readonly only: Link | undefined,
+    private readonly changeCount: number,
   ) {}
 
   static async open(parts: SenderParts, options: SendOptions): Promise<Sender> {
     const { metadataStore, clock } = parts;
     const { pool, snapshot, since, path } = options;
+    const { changeCount } = metadataStore;
     const shown = pathText(path);
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
     const [row, parent] = [await rowAt(state, path), await rowAt(state, path.slice(0, -1))];
-    checkLive(metadataStore, snapshot);
+    if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
     if (row === undefined || parent === undefined) return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
     const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
     const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
+    if (isPresent(snapshot)) await checkNoMixture(parts, only === undefined ? row.ino : parent.ino);
     if (since !== undefined) {
       if (only !== undefined) refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
       await checkBase(parts, options, since, row.ino);
@@ -56,26 +64,30 @@ export class Sender implements PoolOutgoing {
       await stateOf(metadataStore, pool, snapshot, row.ino),
     ];
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
-    return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only);
+    return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
   }
 
-  async *changes(from?: Position, mayReuse = false): AsyncGenerator<readonly Change[], void, undefined> {
+  async *changes(from?: Position, mayReuse = false, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
     let tree: SavedTree | undefined;
-    const ahead = new ReadAhead(this.parts, resumption, mayReuse, async (place, range) => {
+    const onLost = async (place: Link['place'], range: Span): Promise<void> => {
       this.#check();
       tree ??= await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
       this.missing.add(await missingAt(tree, place, range));
-    });
+    };
+    const ahead = new ReadAhead(this.parts, resumption, mayReuse, onLost, mayShare ? await this.#sharing() : undefined);
     for await (const changes of ahead.batches(() => this.#list(ahead))) {
       this.#check();
       yield changes;
+      // Shared ranges need no I/O, which would let other work run.
+      if (changes.at(-1)?.kind === 'share') await this.parts.clock.yield();
     }
     resumption.end();
   }
 
-  async measure(signal: AbortSignal, from?: Position): Promise<{ count: number; bytes: number }> {
+  async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
     const resumption = new Resumption(from);
+    const sharing = mayShare ? await this.#sharing(signal) : undefined;
     const total = { count: 0, bytes: 0 };
     await this.#list({
       add: (change) => {
@@ -84,19 +96,51 @@ export class Sender implements PoolOutgoing {
         total.count++;
       },
       content: async (file, base) => {
-        total.bytes += await this.#dataBytes(file, base, resumption.contentOffset);
+        // An estimate is not worth reading the extents of each small file.
+        const exact = file.row.size < SHARED_BYTES_MAX ? undefined : sharing;
+        total.bytes += await this.#dataBytes(file, base, resumption.contentOffset, exact);
       },
     });
     return total;
   }
 
-  async #dataBytes(file: SavedFile, base: SavedFile | undefined, start: number): Promise<number> {
-    if (base === undefined && start === 0) return file.row.allocatedBytes;
+  async sharesData(signal: AbortSignal): Promise<boolean> {
+    const sharing = await this.#sharing(signal);
+    await this.#list({
+      add: () => {
+        if (signal.aborted || sharing.hasFound) refuse('ECANCELED', 'the transfer has ended');
+      },
+      content: async (file, base) => {
+        if (file.row.size >= SHARED_BYTES_MIN) await this.#dataBytes(file, base, 0, sharing);
+      },
+    }).catch((thrown: unknown) => {
+      if (!sharing.hasFound || !isErrno(thrown, 'ECANCELED')) throw thrown;
+    });
+    return sharing.hasFound;
+  }
+
+  async #sharing(signal?: AbortSignal): Promise<SharedExtents> {
+    const { metadataStore, clock } = this.parts;
+    const { since, missing = NO_FILES } = this.options;
+    const tree = since && (await SavedTree.open(metadataStore.index, clock, since, this.top));
+    const base = tree && { tree, missing: await rangesByInode(tree, missing), list: (sink: ChangeSink) => this.#list(sink) };
+    return new SharedExtents(metadataStore, base, async () => {
+      if (signal?.aborted === true) refuse('ECANCELED', 'the transfer has ended');
+      this.#check();
+      await clock.yield();
+    });
+  }
+
+  async #dataBytes(file: SavedFile, base: SavedFile | undefined, start: number, sharing: SharedExtents | undefined): Promise<number> {
+    if (base === undefined && start === 0 && sharing === undefined) return file.row.allocatedBytes;
+    await sharing?.begin(file, base, start);
     const { metadataStore, clock } = this.parts;
     let bytes = 0;
     for (let at = start; at < file.row.size;) {
       const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
-      for (const piece of pieces) if (piece.kind === 'inline' || (piece.kind === 'blob' && piece.blob !== GIVEN_UP)) bytes += piece.bytes;
+      for (const piece of pieces)
+        for (const part of piece.kind === 'blob' && sharing !== undefined ? await sharing.divide(file.row.ino, piece) : [piece])
+          if (part.kind === 'inline' || (part.kind === 'blob' && part.blob !== GIVEN_UP)) bytes += part.bytes;
       if ((at = end) < file.row.size) await clock.yield();
     }
     return bytes;
@@ -105,7 +149,13 @@ export class Sender implements PoolOutgoing {
   /** What was read of a snapshot is valid if the snapshot still exists afterwards. */
   #check(): void {
     const { snapshot, since = snapshot } = this.options;
-    for (const each of [snapshot, since]) checkLive(this.parts.metadataStore, each);
+    for (const each of [snapshot, since]) if (!isPresent(each)) checkLive(this.parts.metadataStore, each);
+    if (isPresent(snapshot) && this.parts.metadataStore.changeCount !== this.changeCount)
+      refuse(
+        'EAGAIN',
+        'the pool has changed while its present files were being sent',
+        'Try again, with a snapshot if the pool can take one.',
+      );
     if (this.parts.stopped()) refuse('ECANCELED', 'the pool is closing');
   }
 
@@ -141,6 +191,18 @@ export class Sender implements PoolOutgoing {
     this.#check();
     return data?.length === bytes ? data : undefined;
   };
+}
+
+/** The live rows of a replica are a mixture of two states while it applies changes. */
+async function checkNoMixture({ metadataStore }: SenderParts, top: number): Promise<void> {
+  const changing = metadataStore.replicas.changing?.directory;
+  if (changing === undefined) return;
+  if ((await ancestry(metadataStore, top)).includes(changing) || (await ancestry(metadataStore, changing)).includes(top))
+    refuse(
+      'EBUSY',
+      'a replica in this tree has not finished applying a transfer',
+      'Send a snapshot of it, and the other directories with --path.',
+    );
 }
 
 async function checkBase(

@@ -11,6 +11,7 @@ import { type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { decodeReceived, receivedKey, receivedRange, type TreeState } from '../../index/schema/replica-rows.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
+import { isPresent } from '../api/present-files.js';
 import type { KeptState } from '../api/replicas.js';
 import type { Snapshot } from '../api/snapshots.js';
 import type { TreeReader } from '../objects/key-lookup.js';
@@ -33,13 +34,23 @@ export async function rowAt(tree: TreeReader, path: readonly string[]): Promise<
 
 /** Returns the state of an inode in a snapshot of this pool. A recovered pool may repeat a snapshot's id, but not its time. */
 export function ownState(pool: Uuid, { id, name, created }: Snapshot, ino: Ino): TreeState {
-  const hash = checksum(Buffer.from([pool, id, created.seconds, created.nanoseconds, ino].join(' '))).toString('hex');
+  return { id: idOf([pool, id, created.seconds, created.nanoseconds, ino]), name, createdSeconds: created.seconds };
+}
+
+function idOf(origin: readonly (string | number)[]): Uuid {
+  const hash = checksum(Buffer.from(origin.join(' '))).toString('hex');
   assert(isUuid(hash), 'a checksum has the size of an id');
-  return { id: hash, name, createdSeconds: created.seconds };
+  return hash;
 }
 
 /** A state that was received keeps the id that its sender gave it. */
 export async function stateOf({ index }: MetadataStore, pool: Uuid, snapshot: Snapshot, ino: Ino): Promise<TreeState> {
+  if (isPresent(snapshot)) {
+    // The id lasts until the next commit, so that a transfer can be resumed, and is not repeated.
+    const view = index.view();
+    view.close();
+    return { id: idOf([pool, view.epoch, view.position, ino]), name: snapshot.name, createdSeconds: snapshot.created.seconds };
+  }
   const key = receivedKey(ino, snapshot.id);
   const value = await index.get(key);
   return value === undefined ? ownState(pool, snapshot, ino) : decodeReceived({ key, value }).state;

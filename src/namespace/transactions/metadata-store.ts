@@ -78,6 +78,8 @@ export class MetadataStore {
   partialDrops = 0;
   /** The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents (I14). */
   changesMin = 0;
+  /** The commits of `change`. While this stays the same, so do all files. */
+  changeCount = 0;
   readonly #inodes = new LRUCache<number, InodeRow>({ max: INODE_CACHE_MAX });
   readonly #dirents = new LRUCache<string, DirentRow | typeof ABSENT>({ max: INODE_CACHE_MAX });
   readonly #names = new KnownNames();
@@ -227,6 +229,7 @@ export class MetadataStore {
       },
       // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under the old version.
       () => {
+        if (!cleansUp) this.changeCount++;
         this.#apply(must(last, 'the body ran'));
       },
     );

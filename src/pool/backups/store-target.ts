@@ -68,6 +68,7 @@ export class StoreTarget implements Target {
     return {
       position: incoming.position,
       copiesData: incoming.copiesData,
+      takesShares: incoming.takesShares,
       add: (changes) => incoming.add(changes),
       finish: (onProgress) => incoming.finish(onProgress).then(() => ({ expired: 0, notes: [] })),
       close: () => incoming.close(),

@@ -6,6 +6,7 @@ import { integer, text, uuid } from '../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
+import { isPresent, PRESENT_FILES, presentFiles } from '../../namespace/api/present-files.js';
 import type { Incoming, Outgoing, Received } from '../../namespace/api/replicas.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { isSamePosition, type Position, START } from '../../namespace/api/tree-changes.js';
@@ -16,15 +17,23 @@ import { incompleteOf, type ReceiveResult, type SendResult } from './results.js'
 import { recordSent } from './sent-bases.js';
 import { shown, type Site, stored, type Work } from './site.js';
 
+interface Streamed {
+  readonly outgoing: Outgoing;
+  readonly from: Position;
+  readonly accounts: Buffer | undefined;
+  /** The reader of the stream takes `share` changes. */
+  readonly takesShares?: boolean | undefined;
+}
+
 export async function writeStream(
-  { outgoing, from, accounts }: { readonly outgoing: Outgoing; readonly from: Position; readonly accounts: Buffer | undefined },
+  { outgoing, from, accounts, takesShares }: Streamed,
   write: (pieces: readonly Buffer[]) => Promise<void>,
   work: Work,
 ): Promise<void> {
   const writer = new StreamWriter();
   work.gauge.begin('sending');
-  await write(writer.header({ transfer: outgoing.transfer, from }));
-  await readChanges(outgoing, { position: from }, work, (changes) => write(writer.changes(changes)));
+  await write(writer.header({ transfer: outgoing.transfer, from }, takesShares));
+  await readChanges(outgoing, { position: from, takesShares }, work, (changes) => write(writer.changes(changes)));
   await write(writer.end(accounts));
 }
 
@@ -81,8 +90,21 @@ export async function resumed(site: Site, token: string): Promise<Sending> {
   const states = await site.states(path);
   // A single file has no states.
   const find = ([id, name]: readonly [string, string]): Snapshot =>
-    states.find(({ state }) => state.id === id)?.snapshot ?? site.pool.namespace.snapshots.get(name) ?? lacksSnapshot(name);
+    states.find(({ state }) => state.id === id)?.snapshot ??
+    site.pool.namespace.snapshots.get(name) ??
+    (name === PRESENT_FILES ? presentFiles(site.clock.now()) : lacksSnapshot(name));
   return { snapshot: find(target), since: base === null ? undefined : find(base), path, from: { count, offset, hash }, state: target[0] };
+}
+
+/** Returns what `send` copies if it is given no snapshot. @throws OperatingError EINVAL if the pool can take one */
+export function withoutSnapshot({ pool, clock }: Site): Snapshot {
+  if (pool.readOnlyReason === undefined && !pool.namespace.full)
+    refuse(
+      'EINVAL',
+      "missing required argument 'SNAPSHOT'",
+      'Take one with "ostraka snapshot create". Only a read-only or full pool needs none.',
+    );
+  return presentFiles(clock.now());
 }
 
 function lacksSnapshot(name: string): never {
@@ -91,7 +113,7 @@ function lacksSnapshot(name: string): never {
 
 export async function send(
   site: Site,
-  sending: Sending & { readonly accounts: boolean },
+  sending: Sending & { readonly accounts: boolean; readonly plain?: boolean },
   output: BytePipe,
   work: Work,
 ): Promise<SendResult> {
@@ -99,13 +121,15 @@ export async function send(
   const outgoing = await site.replicas.outgoing({ pool: site.id, snapshot, since, path: stored(path) });
   if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
   // A pool that has become read-only must still let its files out.
-  await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(ignoreFailure);
+  if (!isPresent(snapshot))
+    await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(ignoreFailure);
   let sentBytes = 0;
   const write = (pieces: readonly Buffer[]): Promise<void> => {
     sentBytes += lengthOf(pieces);
     return output.write(pieces);
   };
-  await writeStream({ outgoing, from, accounts: sending.accounts ? await site.exportAccounts() : undefined }, write, work);
+  const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
+  await writeStream({ outgoing, from, takesShares, accounts: sending.accounts ? await site.exportAccounts() : undefined }, write, work);
   return {
     snapshot: snapshot.name,
     since: since?.name ?? null,

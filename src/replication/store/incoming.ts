@@ -15,6 +15,7 @@ import {
   type NodeId,
   type Position,
   positionAfter,
+  type ShareChange,
   START,
   type StructureChange,
 } from '../../namespace/api/tree-changes.js';
@@ -29,6 +30,7 @@ import { pointOf, type StoreParts } from './parts.js';
 import { retainPoint } from './retention.js';
 import * as rows from './rows.js';
 import { ACCOUNTS, type Piece, ROW, rowKey } from './rows.js';
+import { SharedPieces } from './shared-pieces.js';
 import { Edits, TreeMerge } from './tree.js';
 
 interface Begun {
@@ -88,6 +90,8 @@ export async function beginIncoming(store: StoreParts, transfer: Transfer, optio
 class StoreIncoming implements Incoming<Point> {
   readonly position: Position;
   readonly copiesData = true;
+  readonly takesShares = true;
+  readonly #shared: SharedPieces;
   readonly #data: PackWriter;
   readonly #treePacks: PackWriter;
   readonly #merging = new Pending();
@@ -115,6 +119,7 @@ class StoreIncoming implements Incoming<Point> {
     const { run, tree, position, node, base } = begun.checkpoint;
     this.#data = new PackWriter(store, run, limits.DATA_FRAME_BYTES);
     this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES, limits.METADATA_COPIES);
+    this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () => this.#merging.below(1).then(() => this.#tree.root));
     this.position = this.#reached = position;
     [this.#tree, this.#last, this.#top, this.#node, this.#base] = [tree, run, tree.top, node, base];
     this.#saved = { atMs: store.clock.monotonicMs(), position, packs: 0 };
@@ -226,6 +231,7 @@ class StoreIncoming implements Incoming<Point> {
   async #addContent(change: ContentChange): Promise<void> {
     const { offset, bytes } = change;
     if (this.#node === 0 || offset < this.#reached.offset) this.#refuse('content is out of order');
+    if (change.kind === 'share') return this.#addShared(change);
     if (change.kind !== 'keep')
       return this.#addPiece({ offset, bytes, extent: change.kind === 'data' ? this.#data.append(change.data) : undefined });
     if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
@@ -234,6 +240,16 @@ class StoreIncoming implements Incoming<Point> {
       const piece = rows.decodePiece(key, value);
       if (piece.offset < offset + bytes) this.#addPiece(rows.slicePiece(piece, offset, offset + bytes));
       if (piece.offset + piece.bytes >= offset + bytes) break;
+      if (this.#isFull) await this.#save(false);
+    }
+  }
+
+  async #addShared(change: ShareChange): Promise<void> {
+    if (change.node === this.#node) this.#endPiece();
+    for (let at = change.offset; at < change.offset + change.bytes;) {
+      const piece = (await this.#shared.at(change, at)) ?? this.#refuse('a file shares data that the backup lacks');
+      this.#addPiece(piece);
+      at += piece.bytes;
       if (this.#isFull) await this.#save(false);
     }
   }
@@ -250,6 +266,7 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   #endPiece(): void {
+    if (this.#piece !== undefined) this.#shared.add(this.#node, this.#piece);
     if (this.#piece !== undefined)
       this.#edits.set(rows.pieceKey(this.#node, this.#piece.offset + this.#piece.bytes), rows.encodePiece(this.#piece));
     this.#piece = undefined;
@@ -261,6 +278,7 @@ class StoreIncoming implements Incoming<Point> {
     this.#endPiece();
     const [edits, top, progress] = [this.#edits, this.#top, { position: this.#reached, node: this.#node, base: this.#base }];
     this.#edits = new Edits();
+    this.#shared.clear();
     if (!isCheckpoint) return this.#merging.add(this.#merge(edits, top));
     this.#saved = { atMs: this.store.clock.monotonicMs(), position: this.#reached, packs: this.#fullPacks };
     const steps = [() => this.#data.flush(), () => this.#merge(edits, top)];

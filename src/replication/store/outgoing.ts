@@ -7,16 +7,19 @@ import { checksum } from '../../base/native/checksums.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
 import { NO_FILES } from '../../namespace/api/missing-files.js';
 import type { Outgoing } from '../../namespace/api/replicas.js';
-import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption } from '../../namespace/api/tree-changes.js';
+import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption, type ShareChange } from '../../namespace/api/tree-changes.js';
 import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
 import type { Manifest } from './log.js';
 import type { Found } from './packs/pack-reader.js';
 import type { StoreParts } from './parts.js';
-import { PointWalk, select, type Selection, type Step } from './point-walk.js';
+import { PointWalk, select, type Selection, type Step as WalkStep } from './point-walk.js';
 import { ACCOUNTS, decodePiece, type Piece, ROW, rowKey, slicePiece } from './rows.js';
+import { shareFrom, sharingSteps } from './shared-pieces.js';
 
 /** About what a change takes apart from its large fields. */
 const CHANGE_BYTES = 256;
+
+type Step = WalkStep | ShareChange;
 
 function bytesOf(step: Step): number {
   if (step.kind === 'piece') return step.extent?.bytes ?? 0;
@@ -67,12 +70,12 @@ class StoreOutgoing implements Outgoing {
     readonly transfer: Transfer,
   ) {}
 
-  async *changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
+  async *changes(from?: Position, _mayReuse?: boolean, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
     const ahead: Promise<Change[][]>[] = [];
     const walk = new PointWalk(this.store, this.selection);
     this.missing = walk.missing;
     try {
-      for await (const window of this.#windows(from, walk)) {
+      for await (const window of this.#windows(from, mayShare, walk)) {
         const fetched = this.#fetch(window);
         // The failure is thrown when the window's turn comes.
         fetched.catch(ignoreFailure);
@@ -89,13 +92,15 @@ class StoreOutgoing implements Outgoing {
   /** Yields what the receiver lacks. No piece with data is longer than one change. */
   async *#windows(
     from: Position | undefined,
+    mayShare: boolean,
     walk = new PointWalk(this.store, this.selection),
   ): AsyncGenerator<readonly Step[], void, undefined> {
     const resumption = new Resumption(from);
+    const shared = sharingSteps();
     let [window, bytes] = [[] as Step[], 0];
     for await (const steps of walk.steps())
-      for (const step of steps)
-        for (const part of step.kind === 'piece' ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
+      for (const step of mayShare ? steps.flatMap(shared) : steps)
+        for (const part of 'offset' in step ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
           window.push(part);
           bytes += bytesOf(part);
           if (bytes < READ_BYTES && window.length < WINDOW_CHANGES) continue;
@@ -120,13 +125,13 @@ class StoreOutgoing implements Outgoing {
     return batches;
   }
 
-  async measure(signal: AbortSignal, from?: Position): Promise<{ count: number; bytes: number }> {
+  async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
     const total = { count: from?.count ?? 0, bytes: 0 };
     try {
-      for await (const window of this.#windows(from)) {
+      for await (const window of this.#windows(from, mayShare)) {
         this.store.objects.throwIfAborted(signal);
         for (const step of window)
-          if (step.kind === 'piece') total.bytes += bytesOf(step);
+          if ('offset' in step) total.bytes += bytesOf(step);
           else total.count++;
       }
     } catch (thrown) {
@@ -150,7 +155,8 @@ function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = [
   return changes;
 }
 
-function divide(piece: Extract<Step, { kind: 'piece' }>, from: number): Step[] {
+function divide(piece: Extract<Step, { offset: number }>, from: number): Step[] {
+  if (piece.kind === 'share') return shareFrom(piece, from);
   const [parts, end] = [[] as Step[], piece.offset + piece.bytes];
   const bytes = piece.extent === undefined ? piece.bytes : CHANGE_DATA_BYTES_MAX;
   for (let at = Math.max(from, piece.offset); at < end; at += bytes) parts.push({ kind: 'piece', ...slicePiece(piece, at, at + bytes) });

@@ -14,7 +14,8 @@ import { getChange, putChange } from '../../namespace/api/change-codec.js';
 import type { Change } from '../../namespace/api/tree-changes.js';
 
 const MAGIC = Buffer.from('OSTRAKA STREAM\n');
-const FORMAT_VERSION = 1;
+/** A stream has the second version only if it may hold `share` records, so that a reader of the first refuses no other. */
+const [PLAIN_VERSION, SHARING_VERSION] = [1, 2];
 /** The number of a kind is its place in this list. */
 const FRAME_KINDS = ['header', 'changes', 'accounts', 'end'] as const;
 type FrameKind = (typeof FRAME_KINDS)[number];
@@ -35,8 +36,8 @@ export class StreamWriter {
   #number = 0;
   #digest: Buffer = Buffer.alloc(CHECKSUM_BYTES);
 
-  header(header: StreamHeader): Buffer[] {
-    return [MAGIC, Buffer.of(FORMAT_VERSION), ...this.#frame('header', Buffer.from(JSON.stringify(header)))];
+  header(header: StreamHeader, mayShare = false): Buffer[] {
+    return [MAGIC, Buffer.of(mayShare ? SHARING_VERSION : PLAIN_VERSION), ...this.#frame('header', Buffer.from(JSON.stringify(header)))];
   }
 
   changes(changes: readonly Change[]): Buffer[] {
@@ -94,7 +95,7 @@ export class StreamReader {
     for (const byte of MAGIC)
       if ((await this.#take(1))[0] !== byte) throw new OperatingError('EBADMSG', 'the input is not a stream from "ostraka send"');
     const [version] = await this.#take(1);
-    if (version !== FORMAT_VERSION)
+    if (version !== PLAIN_VERSION && version !== SHARING_VERSION)
       throw new OperatingError('ENOTSUP', `the stream has format version ${version ?? 0}`, {
         hint: 'Receive it with a newer release of Ostraka.',
       });
@@ -128,7 +129,7 @@ export class StreamReader {
     try {
       while (reader.remaining > 0) {
         const record = getChange(reader);
-        if (!('offset' in record)) changes.push(record);
+        if (!('offset' in record) || record.kind === 'share') changes.push(record);
         else if (record.kind === 'data') changes.push({ ...record, kind: 'data', data: content.bytes(record.bytes) });
         else changes.push({ ...record, kind: record.kind });
       }

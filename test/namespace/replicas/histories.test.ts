@@ -58,7 +58,7 @@ class Receiving {
       if ((await replicas.at(INTO))?.holds?.state.id === transfer.target.id) return;
       const kept = this.pool.log.entries.length;
       const incoming = await replicas.incoming({ pool: TARGET, path: INTO, transfer, from: 'any', ...options });
-      const changes = await changesOf(sender, incoming.position);
+      const changes = await changesOf(sender, incoming.position, true);
       const event = random.below(5);
       if (event === 0) {
         await incoming.close();

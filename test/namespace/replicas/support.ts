@@ -89,9 +89,9 @@ export function outgoing(
   });
 }
 
-export async function changesOf(sender: Outgoing, from?: Position): Promise<Change[]> {
+export async function changesOf(sender: Outgoing, from?: Position, mayShare = false): Promise<Change[]> {
   const all: Change[] = [];
-  for await (const changes of sender.changes(from)) all.push(...changes);
+  for await (const changes of sender.changes(from, false, mayShare)) all.push(...changes);
   return all;
 }
 

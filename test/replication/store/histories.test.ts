@@ -41,7 +41,7 @@ async function backUp(backup: TestBackup, random: Random, sender: Outgoing): Pro
     if (random.below(4) === 0) await store.expire([], { isThorough: true });
     const incoming = await store.incoming(sender.transfer, { accounts: Buffer.from(sender.transfer.target.name) });
     try {
-      const changes = await changesOf(sender, incoming.position);
+      const changes = await changesOf(sender, incoming.position, true);
       const isCut = random.below(2) === 0;
       await incoming.add(isCut ? changes.slice(0, random.below(changes.length + 1)) : changes);
       if (!isCut) await incoming.finish();

@@ -53,5 +53,5 @@ t.test('a pool receives them', async (t) => {
 });
 
 t.test('a later format is refused', async (t) => {
-  t.equal(await codeOf(async () => receiveStream(await openPool(t), Buffer.from(whole).fill(2, 15, 16), [])), 'ENOTSUP');
+  t.equal(await codeOf(async () => receiveStream(await openPool(t), Buffer.from(whole).fill(3, 15, 16), [])), 'ENOTSUP');
 });

@@ -49,7 +49,7 @@ export class ReplicaClient extends Session {
     const incoming = await replicas.incoming({ pool: TARGET, path: this.#into, transfer: sender.transfer, from: 'any' });
     let kept: Snapshot;
     try {
-      for await (const changes of sender.changes(incoming.position)) {
+      for await (const changes of sender.changes(incoming.position, false, true)) {
         // The comparison expects whole files, and a fault of the moment must not put a gap into one.
         if (sender.missing.count > 0) return undefined;
         const isCut = random.below(5) === 0;

@@ -18,11 +18,12 @@ const STREAM_FAULTS = ['ESTALE', 'EXDEV', 'EBADMSG', 'ENODATA'];
 export const send = command('send', 'write a snapshot, or what changed between two, as a stream', {
   takes: {
     '<POOL>': 'the pool',
-    '[SNAPSHOT]': 'the snapshot to send',
+    '[SNAPSHOT]': 'the snapshot to send; without one, a read-only or full pool sends its present files',
     '--since <SNAPSHOT>': 'send only what changed since this snapshot, which the receiver has',
     '--path <DIR>': 'send only this directory; the default is the entire pool',
     '--resume <TOKEN>': { about: 'send the rest of an interrupted stream', conflicts: ['since', 'path'] },
     '--accounts': 'also send the S3 users, keys and policies',
+    '--plain': 'repeat shared data, for a receiver that refuses format version 2',
   },
   help: `
 The stream goes to standard output, for "ostraka receive". It is not encrypted,
@@ -31,13 +32,12 @@ even if the pool is. With --json, the report goes to standard error.
 The snapshot schedule keeps the last snapshot that was sent of a directory, and
 its base. "ostraka backup" does all of this on a schedule.`,
   examples: ['photos mon > mon.stream', 'photos tue --since mon | ssh vault ostraka receive tank --into a'],
-}).action(async (session, { snapshot, since, path, resume, accounts = false }) => {
+}).action(async (session, { snapshot, since, path, resume, accounts = false, plain = false }) => {
   const { output, pool } = session;
-  if ((snapshot ?? resume) === undefined) session.usage("missing required argument 'SNAPSHOT'");
   if (snapshot !== undefined && resume !== undefined) session.usage('give either a snapshot or --resume, whose token names one');
   output.refuseBinaryOnTerminal('Redirect the stream to a file, or pipe it to "ostraka receive".');
   const { sent } = await session.open(async (client) => {
-    await client.request({ verb: 'send', snapshot, since, path: await existingPath(session, client, path), resume, accounts });
+    await client.request({ verb: 'send', snapshot, since, path: await existingPath(session, client, path), resume, accounts, plain });
     return exchange(client, { to: process.stdout }, progressBar(output));
   });
   const result = must(sent, 'it has sent');
