@@ -4,8 +4,11 @@
  */
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { type MissingFiles, NO_FILES } from '../../namespace/api/missing-files.js';
+import { isDirectory } from '../../namespace/api/modes.js';
+import { isPresent, presentFiles } from '../../namespace/api/present-files.js';
 import type { KeptState, PoolOutgoing } from '../../namespace/api/replicas.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
+import { rowAt } from '../../namespace/replicas/tree-states.js';
 import { pump } from '../../replication/pump.js';
 import { isSshAddress } from '../../replication/ssh/address.js';
 import { timeName } from '../jobs/snapshot-schedule.js';
@@ -32,7 +35,7 @@ export class BackupRun {
     definitions: Pick<Definitions, 'update'>,
     backup: Backup,
     private readonly target: Target,
-    private readonly work: Work & { readonly force: boolean },
+    private readonly work: Work & { readonly force: boolean; readonly isScheduled?: boolean },
   ) {
     this.#verification = new Verification(site, target, backup, (fields) => definitions.update(backup.name, fields));
   }
@@ -57,13 +60,14 @@ export class BackupRun {
     const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
     if (resumed) base = this.#usable(pending);
     for (let copies = 1; ; copies++) {
-      const [snapshot, before] = [await this.#takeSnapshot(), this.#missingOf(base)];
+      const [snapshot, before] = [await this.#snapshotOrPresent(), this.#missingOf(base)];
       const { kept, isFull, unreadable } = await this.#send(snapshot, base);
       const { damage, missing = NO_FILES, startsOver } = this.backup;
       // The list had no room for all, and some of its files can be read again.
       const needsWhole = startsOver === true || (before.count > before.files.length && missing.count < before.count);
       const canImprove = needsWhole || missing.count === 0 || (!isFull && missing.count > Math.max(before.count, unreadable));
-      if (damage?.newest !== true || !canImprove || copies === COPIES_MAX) return this.#result(snapshot, isFull, resumed);
+      if (damage?.newest !== true || !canImprove || copies === COPIES_MAX || isPresent(snapshot))
+        return this.#result(snapshot, isFull, resumed);
       base = needsWhole ? undefined : kept;
     }
   }
@@ -130,6 +134,20 @@ export class BackupRun {
     await this.#verification.update({ snapshots });
   }
 
+  /** A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest point (I14). */
+  async #snapshotOrPresent(): Promise<Snapshot> {
+    const { pool, clock } = this.site;
+    try {
+      return pool.readOnlyReason === undefined ? await this.#takeSnapshot() : refuse('EROFS', 'the pool is read-only');
+    } catch (thrown) {
+      const { code, message } = asOperatingError(thrown);
+      if (code !== 'EROFS' && code !== 'ENOSPC') throw thrown;
+      if (this.work.isScheduled === true) refuse(code, `${message}; "ostraka backup run" copies its files without a snapshot`);
+      this.#notes.add(`The present files were copied without a snapshot, and no point has expired: ${message}.`);
+      return presentFiles(clock.now());
+    }
+  }
+
   /** The snapshot does not belong to the snapshot schedule, which therefore never deletes it. */
   async #takeSnapshot(): Promise<Snapshot> {
     const { snapshots } = this.site.pool.namespace;
@@ -138,7 +156,7 @@ export class BackupRun {
     const earlier = this.#own;
     this.work.signal.throwIfAborted();
     await this.#record([...earlier, { name }]);
-    const snapshot = await snapshots.create(name, false, 'data', true).catch(async (thrown: unknown) => {
+    const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
       throw thrown;
     });
@@ -147,6 +165,7 @@ export class BackupRun {
   }
 
   async #dropExcept(...kept: readonly (Snapshot | undefined)[]): Promise<void> {
+    if (this.site.pool.readOnlyReason !== undefined) return;
     const left = await dropOwnSnapshots(this.site, this.#own, kept);
     if (left.length < this.#own.length) await this.#record(left);
   }
@@ -156,21 +175,23 @@ export class BackupRun {
     snapshot: Snapshot,
     base: KeptState | undefined,
     isResumed = false,
-  ): Promise<{ kept: KeptState; isFull: boolean; unreadable: number }> {
+  ): Promise<{ kept: KeptState | undefined; isFull: boolean; unreadable: number }> {
     const { site, backup, target, work } = this;
     // The directory may have been replaced since the base.
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
-    const kept =
-      (await site.states(backup.path)).find((each) => each.snapshot.id === snapshot.id) ??
-      refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
     const { transfer } = outgoing;
+    const kept = (await site.states(backup.path)).find((each) => each.snapshot.id === snapshot.id);
+    const isFolder = isPresent(snapshot)
+      ? isDirectory((await rowAt(site.pool.namespace.metadataStore, stored(backup.path)))?.mode ?? 0)
+      : kept !== undefined;
+    if (!isFolder) refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
     // A replica has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.replicas.at(stored(backup.path))) === undefined;
     const delivery: Delivery = {
       ...{ transfer, force: work.force, isReturn, expiresOthers: backup.expiresOthers },
       accounts: backup.accounts ? await this.#accounts() : undefined,
-      keep: site.pool.undecided ? undefined : backup.keep,
+      keep: site.pool.undecided || isPresent(snapshot) ? undefined : backup.keep,
     };
     const sentBefore = target.sentBytes;
     let { missing } = outgoing;
@@ -194,7 +215,8 @@ export class BackupRun {
     const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
     work.gauge.begin('checking');
     this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
-    await this.#dropExcept(snapshot);
+    // Nothing can continue from the present files, so the base stays.
+    if (!isPresent(snapshot)) await this.#dropExcept(snapshot);
     await this.#expire(delivery);
     return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
   }

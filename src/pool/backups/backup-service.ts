@@ -201,7 +201,7 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  run(name: string, force: boolean, work: Performance): Promise<RunResult> {
+  run(name: string, force: boolean, work: Performance, isScheduled = false): Promise<RunResult> {
     const { site, definitions } = this;
     return this.#own(name, work, false, async () => {
       const backup = await definitions.get(name);
@@ -213,7 +213,7 @@ export class BackupService implements CopiesReporter {
           { ...work, parityPercent: backup.parityPercent },
           async (target) => {
             isOpen = true;
-            return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force }).run();
+            return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force, isScheduled }).run();
           },
         );
         this.#retries.delete(name);
@@ -248,7 +248,7 @@ export class BackupService implements CopiesReporter {
     await this.definitions.update(backup.name, fields).catch(ignoreFailure);
   }
 
-  /** A pool that is read-only can check its backup too, but keeps no record of it. */
+  /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
   #verification(backup: Backup, target: Target): Verification {
     return new Verification(this.site, target, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
   }
@@ -307,7 +307,7 @@ export class BackupService implements CopiesReporter {
       const mustWait = busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
       if (mustWait || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
       this.#scheduled.add(name);
-      void this.perform(undefined, (work) => this.run(name, false, work))
+      void this.perform(undefined, (work) => this.run(name, false, work, true))
         .catch(ignoreFailure)
         .finally(() => this.#scheduled.delete(name));
     }

@@ -105,8 +105,11 @@ export async function backupScopes(index: Pick<IndexStore, 'scan'>): Promise<Bac
 }
 
 export class Definitions {
+  /** What runs and checks have found while the index was read-only, by backup. The next update stores it. */
+  readonly #unsaved = new Map<string, Partial<Backup>>();
+
   constructor(
-    private readonly index: Pick<IndexStore, 'get' | 'scan' | 'transact' | 'durable'>,
+    private readonly index: Pick<IndexStore, 'get' | 'scan' | 'transact' | 'durable' | 'writable'>,
     private readonly secrets: StoredSecrets,
   ) {}
 
@@ -117,13 +120,17 @@ export class Definitions {
   /** @throws DecodeError */
   async all(): Promise<Backup[]> {
     const rows = await this.index.scan(backupRange(BACKUPS_MAX));
-    return rows.map(({ key, value }) => decode(parseSettingKey(key).slice(BACKUP_PREFIX.length), value, this.secrets));
+    return rows.map(({ key, value }) => this.#decode(parseSettingKey(key).slice(BACKUP_PREFIX.length), value));
+  }
+
+  #decode(name: string, value: Buffer): Backup {
+    return { ...decode(name, value, this.secrets), ...this.#unsaved.get(name) };
   }
 
   /** @throws OperatingError ENOENT, DecodeError */
   async get(name: string): Promise<Backup> {
     checkBackupName(name);
-    return decode(name, (await this.index.get(backupKey(name))) ?? noSuchBackup(name), this.secrets);
+    return this.#decode(name, (await this.index.get(backupKey(name))) ?? noSuchBackup(name));
   }
 
   /** Like every change, it resolves when it is durable. */
@@ -132,20 +139,25 @@ export class Definitions {
     const hasSecrets = key?.master !== undefined || credentials !== undefined;
     const target = (hasSecrets ? sealedTarget(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
     await this.index.transact((tx) => tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target }))));
+    this.#unsaved.delete(backup.name);
     await this.index.durable();
   }
 
   /** It leaves the target as it is stored, so a run does not depend on the disks taking a share of the key for secrets. */
   async update(name: string, fields: Partial<Backup> & { readonly target?: never }): Promise<void> {
+    const all = { ...this.#unsaved.get(name), ...fields };
+    if (!this.index.writable) return void this.#unsaved.set(name, all);
     await this.index.transact(async (tx) => {
       const stored = parse(name, (await tx.get(backupKey(name))) ?? noSuchBackup(name));
-      tx.put(backupKey(name), encodeSetting(JSON.stringify({ ...stored, ...fields })));
+      tx.put(backupKey(name), encodeSetting(JSON.stringify({ ...stored, ...all })));
     });
+    this.#unsaved.delete(name);
     await this.index.durable();
   }
 
   async delete(name: string): Promise<void> {
     await this.index.transact((tx) => tx.delete(backupKey(name)));
+    this.#unsaved.delete(name);
     await this.index.durable();
   }
 }

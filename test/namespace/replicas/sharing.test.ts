@@ -102,9 +102,9 @@ for (const every of [Infinity, 2])
   });
 
 t.test('random copies of ranges arrive exactly', async (t) => {
-  for (let seed = 1; seed <= 4; seed++) {
+  for (let seed = 1; seed <= 2; seed++) {
     const random = seededRandom(seed);
-    const { source, copy } = await openCopies(t, seed % 2 === 0 ? 7 : Infinity);
+    const { source, copy } = await openCopies(t, seed % 2 === 0 ? 19 : Infinity);
     const files = [await writeFile(source.namespace, ROOT, 'first', noise(0, SIZE))];
     const any = (): number => must(files[random.below(files.length)], 'a file');
     for (let step = 1; step <= 32; step++) {

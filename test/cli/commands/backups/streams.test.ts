@@ -1,5 +1,5 @@
 /** Runs `ostraka send` and `ostraka receive` on a mounted pool, with sound and faulty streams. */
-import { readFile, writeFile } from 'node:fs/promises';
+import { copyFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { ControlClient } from '../../../../src/admin/socket/control-client.js';
@@ -54,4 +54,15 @@ t.test('send and receive', { skip: await lacking() }, async (t) => {
 
   t.match(await sh('receive --into copy --force < foreign'), { code: 0 });
   t.same(await copy(), new Map());
+
+  t.match(await sh('send'), { code: 2, stderr: /missing required argument/ }, 'a writable pool needs a snapshot');
+  await copyFile(pool.at('tree', 'large'), pool.at('tree', 'clone'));
+  await socket.request({ verb: 'snapshot-create', name: 'three' });
+  await sh('send three --path tree --plain > plain; send three --path tree | tee shared | receive --into clones');
+  const streams = [changes, await readFile(join(pool.root, 'shared')), await readFile(join(pool.root, 'plain'))];
+  t.same(
+    streams.map((stream) => `version ${stream.readUInt8(15)}, ${stream.length >> 20} MiB`),
+    ['version 1, 4 MiB', 'version 2, 4 MiB', 'version 1, 8 MiB'],
+  );
+  t.same(await digests(pool.at('clones')), await digests(pool.at('tree')));
 });

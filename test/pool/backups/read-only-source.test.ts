@@ -1,0 +1,42 @@
+/** A pool that cannot take a snapshot is still copied out. */
+import t from 'tap';
+import { presentFiles } from '../../../src/namespace/api/present-files.js';
+import { changesOf, SOURCE } from '../../namespace/replicas/support.js';
+import { HOUR_MS, pair } from './machines.js';
+
+t.test('a run on request copies the present files, and later runs keep working', async (t) => {
+  const { world, nas, vault } = await pair(t, { everySeconds: 3600 });
+  await nas.copy();
+  await nas.write('thesis');
+  const [base, tree] = [nas.snapshots, await nas.tree()];
+  nas.pool.log.writable = false;
+  nas.start();
+  await world.pass(HOUR_MS);
+  t.match(
+    (await nas.report()).last_failure,
+    { code: 'EROFS', message: /"ostraka backup run" copies/ },
+    'the schedule leaves it to the operator',
+  );
+  const { at, ...result } = await nas.copy();
+  t.match(result, { snapshot: 'present-files', is_full: false, notes: [/without a snapshot/] });
+  t.same(await vault.tree('copy'), tree);
+  t.match(await nas.report(), { last_failure: null, last_good: { at } });
+  await nas.copy();
+  t.same([nas.snapshots, vault.snapshots.length], [base, 2], 'the base stays, and the same files are not copied twice');
+
+  nas.pool.log.writable = true;
+  await nas.write('later');
+  await nas.copy();
+  t.same(await vault.tree('copy'), await nas.tree());
+  t.equal(nas.snapshots.length, 1);
+  await nas.stop();
+});
+
+t.test('a change of the present files ends their transfer', async (t) => {
+  const { world, nas } = await pair(t);
+  const open = () => nas.site.replicas.outgoing({ pool: SOURCE, snapshot: presentFiles(world.clock.now()), path: [] });
+  const sender = await open();
+  await nas.write('meanwhile');
+  await t.rejects(changesOf(sender), { code: 'EAGAIN' });
+  t.not((await open()).transfer.target.id, sender.transfer.target.id, 'and it is not resumed');
+});
