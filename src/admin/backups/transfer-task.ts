@@ -25,6 +25,7 @@ const outcomeSchema = v.object({
   ran: v.optional(results.runResultSchema),
   checked: v.optional(results.checkResultSchema),
   forgot: v.optional(v.object({ removed_points: count, notes: texts })),
+  put_back: v.optional(results.putBackResultSchema),
   served: v.optional(results.serveResultSchema),
 });
 export type Outcome = Infer<typeof outcomeSchema>;
@@ -89,8 +90,8 @@ export class TransferTask {
   async page(takesIncomplete: boolean): Promise<TransferPage> {
     await this.#until(() => false);
     if (this.#end !== undefined && 'failure' in this.#end) throw this.#end.failure;
-    const { sent, received, ran } = this.#end?.outcome ?? {};
-    const incomplete = (sent ?? received ?? ran)?.incomplete;
+    const { sent, received, ran, put_back: putBack } = this.#end?.outcome ?? {};
+    const incomplete = (sent ?? received ?? ran ?? putBack)?.incomplete;
     if (incomplete !== undefined && !takesIncomplete)
       refuse(
         results.INCOMPLETE,

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { OperatingError, refuse } from '../../base/errors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { LOST_BLOBS_MAX } from '../../durability/limits.js';
 import { isKnownLost, LostFile, lostBytesOf, type FileId } from '../../durability/recover/lost-file.js';
 import { extents } from '../../durability/survey/rows.js';
@@ -17,14 +17,29 @@ import type { Pool } from '../../pool/pool.js';
 import { LOST_FILES_MAX } from '../limits.js';
 import { putBack } from './put-back.js';
 import type { LostList, PutBack, ListedLoss } from './reports.js';
+import { SharedRepairs } from './shared-repairs.js';
 import { lostBorrowed } from '../../namespace/loans/losses.js';
 
-export async function listLost(pool: Pool, givenUp: boolean): Promise<LostList> {
-  return list(pool, givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool));
+export async function listLost(pool: Pool, givenUp: boolean, after?: FileId): Promise<LostList> {
+  return list(pool, givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool), after);
 }
 
 export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: boolean): Promise<PutBack> {
-  return changing(pool, async (open) => putBack(pool, await open(id), copy, unverified));
+  return changing(pool, async (open) => {
+    const repairs = new SharedRepairs(pool);
+    const result = await putBack(pool, await open(id), copy, unverified, repairs);
+    // Bytes that only the operator vouches for go into no other file than the one that was named.
+    if (result.verified_by.length > 0) await repairSharers(pool, repairs);
+    return result;
+  });
+}
+
+/** Repairs the files that share ranges which were put back. One that changes meanwhile stays in the list of lost files. */
+export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise<void> {
+  const repair = async (id: FileId): Promise<void> => {
+    for await (const lost of (await LostFile.open({ ...pool, clock: systemClock }, id)).lostExtents()) await repairs.share(lost);
+  };
+  for await (const id of filesWith(pool, repairs.blobs)) await repair(id).catch(ignoreFailure);
 }
 
 export function giveUpFiles(pool: Pool, ids: readonly FileId[]): Promise<{ readonly bytes: number }> {
@@ -35,7 +50,7 @@ export function giveUpFiles(pool: Pool, ids: readonly FileId[]): Promise<{ reado
   });
 }
 
-async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promise<LostFile>) => Promise<T>): Promise<T> {
+export async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promise<LostFile>) => Promise<T>): Promise<T> {
   const { services } = pool;
   if (services === undefined) throw new OperatingError('EROFS', 'the pool is read-only', { hint: pool.readOnlyReason });
   try {
@@ -47,7 +62,7 @@ async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promise<Lost
   }
 }
 
-async function lostBlobs({ index, namespace, services }: Pool): Promise<Set<BlobId>> {
+export async function lostBlobs({ index, namespace, services }: Pool): Promise<Set<BlobId>> {
   if (services !== undefined) await namespace.loans.losses.refresh();
   const lost = new Set(await lostBorrowed(index, systemClock));
   for await (const rows of endangeredRows(index, systemClock))
@@ -56,18 +71,32 @@ async function lostBlobs({ index, namespace, services }: Pool): Promise<Set<Blob
   return lost;
 }
 
-async function list({ index, namespace }: Pool, blobs: ReadonlySet<BlobId>): Promise<LostList> {
-  const found: { ino: number; snapshot: number | undefined; bytes: number }[] = [];
-  if (blobs.size === 0) return { files: [], more: false };
+/** Yields the files with extents in these blobs, in the order of their ids. */
+export async function* filesWith(
+  { index, namespace }: Pool,
+  blobs: ReadonlySet<BlobId>,
+): AsyncGenerator<Omit<ListedLoss, 'path'>, void, undefined> {
+  if (blobs.size === 0) return;
+  let last: { ino: number; snapshot: number | undefined; bytes: number } | undefined;
   for await (const { ino, generation, extent } of extents({ view: index, pause: () => systemClock.yield() })) {
     if (extent.kind !== 'blob' || !blobs.has(extent.blob)) continue;
     const snapshot = generation < SAVED_GENERATION ? undefined : generation - SAVED_GENERATION;
     // The collector drops a replaced content.
     if (snapshot === undefined && (await namespace.metadataStore.inode(ino))?.generation !== generation) continue;
-    const last = found.at(-1);
     if (last?.ino === ino && last.snapshot === snapshot) last.bytes += extent.bytes;
-    else if (found.push({ ino, snapshot, bytes: extent.bytes }) > LOST_FILES_MAX) break;
+    else {
+      if (last !== undefined) yield last;
+      last = { ino, snapshot, bytes: extent.bytes };
+    }
   }
+  if (last !== undefined) yield last;
+}
+
+export async function list(pool: Pool, blobs: ReadonlySet<BlobId>, after: FileId = { ino: 0 }): Promise<LostList> {
+  const { index } = pool;
+  const found: Omit<ListedLoss, 'path'>[] = [];
+  for await (const file of filesWith(pool, blobs))
+    if ((file.ino - after.ino || (file.snapshot ?? 0) - (after.snapshot ?? 0)) > 0 && found.push(file) > LOST_FILES_MAX) break;
   const shown = found.slice(0, LOST_FILES_MAX);
   const live = shown.flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : []));
   const paths = await pathsByInode(index, systemClock, live);
@@ -75,7 +104,10 @@ async function list({ index, namespace }: Pool, blobs: ReadonlySet<BlobId>): Pro
   for (const file of shown)
     files.push({
       ...file,
-      path: (file.snapshot === undefined ? paths.get(file.ino) : await pathInSnapshot(index, systemClock, file)) ?? null,
+      path:
+        (file.snapshot === undefined
+          ? paths.get(file.ino)
+          : await pathInSnapshot(index, systemClock, { ...file, snapshot: file.snapshot })) ?? null,
     });
   return { files, more: found.length > shown.length };
 }

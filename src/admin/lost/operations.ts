@@ -1,7 +1,9 @@
 /** The operations on files that have lost data. */
 import * as v from 'valibot';
-import { flag, text, count } from '../../base/data/schemas.js';
+import { about, flag, text, count } from '../../base/data/schemas.js';
 import { operation } from '../api/operation.js';
+import { transfer } from '../backups/fields.js';
+import { TransferTask } from '../backups/transfer-task.js';
 import { LOST_FILES_MAX } from '../limits.js';
 import { lostListSchema, fileIdSchema, putBackSchema } from './reports.js';
 
@@ -11,9 +13,9 @@ export const lostOperations = [
     summary: 'List the files with lost data, or with data that was given up',
     access: 'token',
     changes: false,
-    request: { givenUp: v.optional(flag, false) },
+    request: { givenUp: v.optional(flag, false), after: about('The last file of the previous page.', v.optional(fileIdSchema)) },
     answer: lostListSchema,
-    run: async ({ pool }, { givenUp }) => (await import('./lost-files.js')).listLost(pool, givenUp),
+    run: async ({ pool }, { givenUp, after }) => (await import('./lost-files.js')).listLost(pool, givenUp, after),
   }),
   operation({
     name: 'lost-put-back',
@@ -24,6 +26,19 @@ export const lostOperations = [
     answer: putBackSchema,
     audit: { fields: ['file', 'copy', 'unverified'], answer: ['bytes', 'verified_by'] },
     run: async ({ pool }, { file, copy, unverified }) => (await import('./lost-files.js')).putBackFile(pool, file, copy, unverified),
+  }),
+  operation({
+    name: 'lost-from-backup',
+    summary: 'Put back all lost data that a backup has',
+    access: 'token',
+    changes: true,
+    request: { name: about('A backup of this pool.', text), unverified: v.optional(flag, false) },
+    ...transfer,
+    audit: { fields: ['name', 'unverified'], answer: ['outcome'] },
+    async run(host, { name, unverified }, { connection }) {
+      const { putBackFrom } = await import('./from-backup.js');
+      return TransferTask.begin(host, connection, async (work) => ({ put_back: await putBackFrom(host, name, unverified, work) }));
+    },
   }),
   operation({
     name: 'lost-give-up',

@@ -16,6 +16,7 @@ import { decodeObject, decodeObjectParts, hasCustomerKey, objectKey, objectParts
 import type { Pool } from '../../pool/pool.js';
 import { geometryOf, recordSeed } from '../../storage/format/record.js';
 import type { PutBack } from './reports.js';
+import type { SharedRepairs } from './shared-repairs.js';
 
 /** The copy is hashed in steps of this size, each of which takes the event loop a few milliseconds. */
 const HASH_BYTES = 1 * MiB;
@@ -52,7 +53,7 @@ function differs(what: string): never {
  * @param unverified accepts a copy although nothing proves that its lost bytes are the original ones
  * @throws OperatingError EINVAL if the copy differs; EALREADY if nothing is lost; EPERM if `unverified` is needed
  */
-export async function putBack(pool: Pool, file: LostFile, path: string, unverified: boolean): Promise<PutBack> {
+export async function putBack(pool: Pool, file: LostFile, path: string, unverified: boolean, repairs: SharedRepairs): Promise<PutBack> {
   if (hasCustomerKey(file.inode)) refuse('EOPNOTSUPP', "the object is encrypted with a client's key, and can only be given up");
   const failed = (error: unknown): never => {
     throw asOperatingError(error, { path });
@@ -77,9 +78,9 @@ export async function putBack(pool: Pool, file: LostFile, path: string, unverifi
       throw new OperatingError('EPERM', 'the size and the readable bytes agree, but the pool has no checksum of the lost ones', {
         hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.',
       });
-    for await (const { row, extent } of file.lostExtents()) {
-      const whole = { bytes: extent.bytes, data: await copy.read(extent.offset, extent.bytes) };
-      await pool.namespace.lostExtents.replace(row, [whole], classOf(file.inode));
+    for await (const lost of file.lostExtents()) {
+      const whole = { bytes: lost.extent.bytes, data: await copy.read(lost.extent.offset, lost.extent.bytes) };
+      await repairs.replace(lost, [whole], classOf(file.inode));
     }
     return { bytes, verified_by: proofs };
   } finally {
@@ -96,7 +97,7 @@ async function compareReadable(file: LostFile, copy: Copy): Promise<void> {
 }
 
 /** Compares the data shards of a plain blob that lie within the extent. Returns true if that is all of them. */
-async function matchesDigests(poolId: Uuid, { extent, location }: LostExtent, copy: Copy): Promise<boolean> {
+export async function matchesDigests(poolId: Uuid, { extent, location }: LostExtent, copy: Pick<Copy, 'read'>): Promise<boolean> {
   if (location?.digests === undefined || location.codec !== 0) return false;
   const { shardBytes } = geometryOf(location);
   for (let shard = 0; shard * shardBytes < location.bytes; shard++) {

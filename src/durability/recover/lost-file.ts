@@ -84,11 +84,11 @@ export class LostFile {
    * Yields the file's own extents that are in lost blobs. In a snapshot, those are the ones that it has saved. An extent may be readable all
    * the same, if it lies in a shard that is left.
    */
-  async *lostExtents(): AsyncGenerator<LostExtent, void, undefined> {
+  async *lostExtents(from = 0): AsyncGenerator<LostExtent, void, undefined> {
     const { index, clock } = this.options;
     const { ino, generation } = this.inode;
     const own = this.state.id === Infinity ? generation : SAVED_GENERATION + this.state.id;
-    for await (const rows of pages(index, extentRange(ino, own, 0, undefined, EXTENT_ROWS), clock))
+    for await (const rows of pages(index, extentRange(ino, own, from, undefined, EXTENT_ROWS), clock))
       for (const row of rows) {
         const extent = extentOfRow(row);
         if (extent.kind === 'inline') continue;
@@ -191,7 +191,7 @@ function append(pieces: Piece[], next: Piece): void {
 }
 
 /** After a recovery, any disk may hold a shard that the index expects elsewhere. @throws OperatingError EBUSY */
-function checkDisks(diskSet: DiskSet): void {
+export function checkDisks(diskSet: DiskSet): void {
   const away = diskSet.members().find(({ member, disk }) => member.role === 'data' && member.state !== 'failed' && disk === undefined);
   if (away === undefined) return;
   throw new OperatingError('EBUSY', `disk ${away.member.number} is offline, and may still hold the data`, {

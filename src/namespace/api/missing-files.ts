@@ -1,13 +1,14 @@
 /** Lists the files that a copy of a tree lacks, wholly or in part. Names and keys have one character for each byte. */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
+import type { Time } from '../../base/async/clock.js';
 import { type Infer, integer, text, texts } from '../../base/data/schemas.js';
-import { KiB } from '../../base/limits.js';
+import { KiB, MiB } from '../../base/limits.js';
 
 /** The list travels in one message, and a backup keeps it in one row. This has room for about a thousand files. */
 const LISTED_BYTES_MAX = 96 * KiB;
 
-const missingFileSchema = v.object({
+export const missingFileSchema = v.object({
   /** From the top of the tree. For an older version, it is the path of the bucket's directory. */
   path: texts,
   version: v.optional(v.object({ key: text, id: integer(0) })),
@@ -25,6 +26,17 @@ export const missingFilesSchema = v.object({
   count: integer(0),
 });
 export type MissingFiles = Infer<typeof missingFilesSchema>;
+
+/** The bytes of one `FileRange`. In base64, they fit in a message of an ssh session. */
+export const FILE_RANGE_BYTES_MAX = 2 * MiB;
+
+/** The missing range of a file as another copy has it, with the attributes that tell whether it is the same file. */
+export interface FileRange {
+  readonly size: number;
+  readonly mtime: Time;
+  readonly ctime: Time;
+  readonly data: Buffer;
+}
 
 export const NO_FILES: MissingFiles = { files: [], count: 0 };
 

@@ -6,7 +6,7 @@
  */
 import type { Uuid } from '../../base/data/ids.js';
 import type { ReplicaRow, Transfer, TreeState } from '../../index/schema/replica-rows.js';
-import type { MissingFiles } from './missing-files.js';
+import type { FileRange, MissingFile, MissingFiles } from './missing-files.js';
 import type { Snapshot } from './snapshots.js';
 import type { Change, NodeId, Position } from './tree-changes.js';
 
@@ -34,6 +34,8 @@ export type ReadRange = (id: NodeId, offset: number, bytes: number) => Promise<B
 export interface PoolOutgoing extends Outgoing {
   readonly missing: MissingFiles;
   readonly read: ReadRange;
+  /** Works like `read`, for a file that is given by its name. */
+  readFile(file: MissingFile): Promise<FileRange | undefined>;
 }
 
 /** The receiving end of a transfer. Calls must not overlap, and `close` must come last. */

@@ -6,16 +6,23 @@ import type { BlobId } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Row } from '../../index/api/index-store.js';
 import { decodeExtent, encodeExtent, GIVEN_UP } from '../../index/schema/extent-row.js';
-import { extentKey, parseExtentKey } from '../../index/schema/tables.js';
+import { blobKey, extentKey, parseExtentKey } from '../../index/schema/tables.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { BlobWriter } from './blob-writer.js';
-import type { KeptBlobs } from './kept-blobs.js';
+import { type KeptBlobs, usesOf } from './kept-blobs.js';
 
 /** A range of an extent. It has no data if it is lost. */
 export interface Piece {
   readonly bytes: number;
   readonly data: Buffer | undefined;
+}
+
+/** A range of an extent, at its new place. */
+export interface SharedPiece {
+  readonly bytes: number;
+  readonly blob: BlobId;
+  readonly blobOffset: number;
 }
 
 export interface LostExtentsOptions {
@@ -27,40 +34,59 @@ export interface LostExtentsOptions {
   readonly onReplaced: (ino: number) => void;
 }
 
+function hasChanged(): never {
+  throw new OperatingError('EBUSY', 'the file has changed meanwhile', { hint: 'Run the command again.' });
+}
+
 export class LostExtents {
   constructor(private readonly options: LostExtentsOptions) {}
 
   /**
+   * Returns the new blob.
    * @param row the extent's row as it was read; the caller has proved that its data is lost
    * @param pieces they cover the extent, in order
    * @throws OperatingError EBUSY if the row has changed; the errors of a write
    */
-  async replace(row: Row, pieces: readonly Piece[], storageClass: number): Promise<void> {
+  async replace(row: Row, pieces: readonly Piece[], storageClass: number): Promise<BlobId | undefined> {
     const { writer, commit } = this.options;
     const known = pieces.flatMap(({ data }) => data ?? []);
     const stored = known.length === 0 ? undefined : await writer.gather(known, storageClass);
+    const blob = stored?.location.blob;
+    let end = 0;
+    const placed = pieces.map(({ bytes, data }) =>
+      data === undefined || blob === undefined
+        ? { bytes, blob: GIVEN_UP, blobOffset: 0 }
+        : { bytes, blob, blobOffset: (end += bytes) - bytes },
+    );
     try {
-      await commit(known.length < pieces.length, (change) => this.#write(change, row, pieces, stored?.location.blob));
+      await commit(known.length < pieces.length, (change) => this.#write(change, row, placed, blob));
+      return blob;
     } catch (error) {
       if (stored !== undefined) await writer.abandon(stored);
       throw error;
     }
   }
 
-  async #write(change: MetadataTransaction, { key, value }: Row, pieces: readonly Piece[], stored: BlobId | undefined): Promise<void> {
+  /** Points an extent to the blobs that `replace` has made of the same bytes. @throws OperatingError EBUSY if one is no longer in use */
+  share(row: Row, pieces: readonly SharedPiece[]): Promise<void> {
+    return this.options.commit(false, async (change) => {
+      for (const { blob } of pieces)
+        if ((await change.get(blobKey(blob))) === undefined || (await usesOf(change, blob)) === 0) hasChanged();
+      await this.#write(change, row, pieces);
+    });
+  }
+
+  async #write(change: MetadataTransaction, { key, value }: Row, pieces: readonly SharedPiece[], stored?: BlobId): Promise<void> {
     const { ino, generation, offset: start } = parseExtentKey(key);
     const old = decodeExtent(start, value);
-    if (old.kind !== 'blob' || (await change.get(key))?.equals(value) !== true)
-      throw new OperatingError('EBUSY', 'the file has changed meanwhile', { hint: 'Run the command again.' });
+    if (old.kind !== 'blob' || (await change.get(key))?.equals(value) !== true) hasChanged();
     exemptFromLocks(change, 'layout');
     if (stored !== undefined) change.registerBlob(stored);
-    let [offset, blobOffset] = [start, 0];
-    for (const { bytes, data } of pieces) {
-      const place = data === undefined || stored === undefined ? { blob: GIVEN_UP, blobOffset: 0 } : { blob: stored, blobOffset };
-      change.put(extentKey(ino, generation, offset), encodeExtent({ kind: 'blob', offset, bytes, ...place }));
-      change.addReferences(place.blob, 1);
-      offset += bytes;
-      blobOffset += data?.length ?? 0;
+    let offset = start;
+    for (const piece of pieces) {
+      change.put(extentKey(ino, generation, offset), encodeExtent({ kind: 'blob', offset, ...piece }));
+      change.addReferences(piece.blob, 1);
+      offset += piece.bytes;
     }
     if (old.blob !== GIVEN_UP) await this.options.kept.leave(change, old.blob);
     change.onCommit(() => this.options.onReplaced(ino));

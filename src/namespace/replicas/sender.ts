@@ -3,7 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, isErrno, refuse } from '../../base/errors.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
-import { MissingList, NO_FILES } from '../api/missing-files.js';
+import { FILE_RANGE_BYTES_MAX, type FileRange, type MissingFile, MissingList, NO_FILES } from '../api/missing-files.js';
 import { fileType, isDirectory } from '../api/modes.js';
 import { isPresent } from '../api/present-files.js';
 import type { PoolOutgoing, ReadRange, SendOptions } from '../api/replicas.js';
@@ -177,6 +177,16 @@ export class Sender implements PoolOutgoing {
       throw error;
     }
     this.#check();
+  }
+
+  async readFile(file: MissingFile): Promise<FileRange | undefined> {
+    const tree = await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
+    for (const [ino, { start, end }] of await rangesByInode(tree, { files: [file], count: 1 })) {
+      const { size, mtime, ctime } = await tree.row(ino);
+      const data = start < end && end <= Math.min(size, start + FILE_RANGE_BYTES_MAX) && (await this.read(ino, start, end - start));
+      if (data) return { size, mtime, ctime, data };
+    }
+    return undefined;
   }
 
   readonly read: ReadRange = async (id, start, bytes) => {

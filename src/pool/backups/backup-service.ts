@@ -6,6 +6,7 @@ import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { cancelled } from '../../replication/pump.js';
 import type { StoreHeader } from '../../replication/store/api.js';
 import { BACKUPS_MAX } from '../limits.js';
@@ -239,7 +240,8 @@ export class BackupService implements CopiesReporter {
     isCheck: boolean,
   ): Promise<void> {
     const at = this.site.clock.now().seconds;
-    const isGone = !isOpen && STORE_IS_GONE.includes(code) && backup.lastState !== undefined;
+    const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
+    const isGone = !isOpen && !isUnplugged && STORE_IS_GONE.includes(code) && backup.lastState !== undefined;
     const fields = {
       lastFailure: { at, code, message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX) },
       checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),

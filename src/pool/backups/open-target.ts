@@ -1,10 +1,17 @@
 /** Checks the addresses of targets, and connects to them. The code of each kind is loaded when it is first used. */
-import { crashOnBug, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, refuse } from '../../base/errors.js';
 import { isDirectoryAddress, isRelativePath, normaliseDirectory } from '../../disk/object/directory-address.js';
 import { normaliseStoreAddress, storesOverlap } from '../../disk/s3/address.js';
+import { Retries } from '../../replication/retries.js';
 import { formatSshAddress, isSshAddress, parseSshAddress } from '../../replication/ssh/address.js';
 import type { TargetAccess } from './definitions.js';
+import type { Work } from './site.js';
 import type { Target, TargetOptions } from './target.js';
+
+/** The other machine answers ECANCELED while its daemon restarts. */
+const BROKEN_LINK: readonly string[] = ['ECONNRESET', 'EHOSTUNREACH', 'ETIMEDOUT', 'EPIPE', 'ECANCELED'];
+/** A session that has lasted this long ends an outage. One outage takes about 45 sessions. */
+const [RECOVERED_MS, SESSIONS_MAX] = [300_000, 500];
 
 /** Returns the normal form of an address. @throws OperatingError EINVAL */
 export function normaliseTarget(text: string): string {
@@ -44,7 +51,31 @@ export function refuseSealed(access: TargetAccess): void {
     );
 }
 
-export async function withTarget<T>(access: TargetAccess, options: TargetOptions, use: (target: Target) => Promise<T>): Promise<T> {
+/** If an ssh session breaks during a transfer, `use` is called again with a new one. A store repeats its single requests instead. */
+export function withTarget<T>(access: TargetAccess, options: TargetOptions, use: (target: Target) => Promise<T>): Promise<T> {
+  const attempt = (): Promise<T> => connected(access, options, use);
+  return isSshAddress(access.address) ? reconnecting(options, attempt) : attempt();
+}
+
+/** Repeats work that resumes by itself. A failure before the work has begun is more likely a wrong address than an outage. */
+export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: () => Promise<T>): Promise<T> {
+  let retries: Retries | undefined;
+  for (let attempts = 1; ; attempts++) {
+    const startMs = clock.monotonicMs();
+    try {
+      return await attempt();
+    } catch (thrown) {
+      const [error, hasBegun] = [asOperatingError(thrown), gauge.report().step !== 'connecting'];
+      if (hasBegun && (retries === undefined || clock.monotonicMs() - startMs > RECOVERED_MS))
+        retries = new Retries({ clock, signal, onRetry: gauge.onRetry });
+      if (retries === undefined || signal.aborted || attempts >= SESSIONS_MAX || !BROKEN_LINK.includes(error.code)) throw error;
+      gauge.begin('connecting');
+      await retries.after(error);
+    }
+  }
+}
+
+async function connected<T>(access: TargetAccess, options: TargetOptions, use: (target: Target) => Promise<T>): Promise<T> {
   refuseSealed(access);
   const target = isSshAddress(access.address)
     ? (await import('./ssh-target.js')).connectOverSsh(access.address, options)

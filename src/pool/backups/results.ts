@@ -21,7 +21,7 @@ const notes = about('What the copy lacks, or what was left undone.', texts);
 export const INCOMPLETE = 'ENODATA';
 
 /** The files that a transfer has not carried whole. All others have arrived. */
-const incompleteSchema = v.object({ count, paths: about('The list is cut off after about a thousand.', texts) });
+const incompleteSchema = v.object({ count, paths: about('A long list is cut off.', texts) });
 export type Incomplete = Infer<typeof incompleteSchema>;
 const incomplete = about('It is absent if no file lacks anything.', v.optional(incompleteSchema));
 
@@ -72,6 +72,9 @@ export const checkResultSchema = v.object({
   notes: v.optional(texts),
 });
 export type CheckResult = Infer<typeof checkResultSchema>;
+
+export const putBackResultSchema = v.object({ files: about('The files that are whole again.', count), bytes: count, incomplete, notes });
+export type PutBackResult = Infer<typeof putBackResultSchema>;
 
 export const serveResultSchema = v.object({
   received: about('The snapshots that hold the new states.', texts),

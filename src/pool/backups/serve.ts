@@ -8,7 +8,7 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
-import type { KeptState, Outgoing } from '../../namespace/api/replicas.js';
+import type { KeptState, Outgoing, PoolOutgoing } from '../../namespace/api/replicas.js';
 import { isSamePosition, START } from '../../namespace/api/tree-changes.js';
 import type { BytePipe } from '../../replication/byte-pipe.js';
 import { readChanges } from '../../replication/pump.js';
@@ -62,8 +62,8 @@ export class ServedSession {
     );
     let failure: unknown;
     try {
-      for (let request, count = 0; (request = await this.#next()) !== undefined; count++) {
-        if (Buffer.isBuffer(request) || count >= REQUESTS_MAX) unexpected();
+      for (let request, count = 0; (request = await this.#next()) !== undefined;) {
+        if (Buffer.isBuffer(request) || (request.kind !== 'read' && count++ >= REQUESTS_MAX)) unexpected();
         failure = await this.#handle(request).catch((thrown: unknown) => {
           const error = asOperatingError(thrown);
           if (this.#isInStream) throw error;
@@ -103,6 +103,10 @@ export class ServedSession {
     const path = this.#path ?? unexpected();
     if (request.kind === 'receive') return this.#answer(await this.#receive(path, request));
     if (request.kind === 'check') return this.#answer(await this.#check(await this.#outgoing(path, request.state, [])));
+    if (request.kind === 'read') {
+      const found = await (await this.#outgoing(path, request.state, [])).readFile(request.file);
+      return this.#answer({ found: found && { ...found, data: found.data.toString('base64') } });
+    }
     if (request.kind === 'open') {
       if (request.accounts) this.#refuseIfConfined("read this pool's accounts");
       const outgoing = await this.#outgoing(path, request.state, request.path);
@@ -133,7 +137,7 @@ export class ServedSession {
     // In this order, a state that is being published appears in at least one of the two.
     const { holds, receipt } = (await site.replicas.at(stored(path))) ?? {};
     const states = (await site.states(path)).map(({ state, snapshot, isReceived }) => ({ state, snapshot: snapshot.name, isReceived }));
-    return { states, holds: holds?.state, interrupted: receipt?.transfer };
+    return { states, holds: holds?.state, interrupted: receipt?.transfer, readsFiles: true };
   }
 
   async #receive(path: readonly string[], { transfer, force, ...request }: RequestOf<'receive'>): Promise<protocol.Published> {
@@ -205,7 +209,7 @@ export class ServedSession {
     return count;
   }
 
-  async #outgoing(path: readonly string[], id: Uuid, within: readonly string[]): Promise<Outgoing> {
+  async #outgoing(path: readonly string[], id: Uuid, within: readonly string[]): Promise<PoolOutgoing> {
     const { site } = this;
     const { snapshot } =
       (await site.states(path)).findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');

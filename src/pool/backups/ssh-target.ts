@@ -1,5 +1,6 @@
 /** A directory in another machine's pool as the target of a backup. That machine applies `--keep` itself, by its own clock. */
 import { refuse } from '../../base/errors.js';
+import type { FileRange, MissingFile } from '../../namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
 import { isUuid } from '../../base/data/ids.js';
 import { startSsh } from '../../process/ssh-program.js';
@@ -67,6 +68,10 @@ export class SshTarget implements Target {
   async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     const outgoing = await this.#session.outgoing(isUuid(state) ? state : refuse('EINVAL', 'no such point'), path, withAccounts);
     return { outgoing, accounts: async () => outgoing.accounts };
+  }
+
+  async readFile({ state }: PointReport, file: MissingFile): Promise<FileRange | undefined> {
+    return isUuid(state) ? this.#session.readFile(state, file) : undefined;
   }
 
   /** The other machine reads its newest state, all at once when a run's share reaches 1. Its scrub covers the older states. */

@@ -1,6 +1,7 @@
 /** A prefix in an S3 store as the target of a backup. */
 import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import type { FileRange, MissingFile } from '../../namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
 import { throttleTo } from '../../replication/pump.js';
 import type { BackupStore, Expiring, Findings, StoreOptions } from '../../replication/store/api.js';
@@ -101,6 +102,10 @@ export class StoreTarget implements Target {
     const accounts = withAccounts ? await this.store.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
     const definitions = await this.store.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
     return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions, damaged };
+  }
+
+  readFile({ point }: PointReport, file: MissingFile): Promise<FileRange | undefined> {
+    return this.store.readFile(Number(point), file);
   }
 
   async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<Verdict> {

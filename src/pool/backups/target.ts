@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import type { Random } from '../../base/async/clock.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
-import type { MissingFiles } from '../../namespace/api/missing-files.js';
+import type { FileRange, MissingFile, MissingFiles } from '../../namespace/api/missing-files.js';
 import type { Incoming, KeptState, Outgoing, ReadRange } from '../../namespace/api/replicas.js';
 import type { Checked, CheckOptions, Findings } from '../../replication/store/api.js';
 import type { Schedule } from '../jobs/snapshot-schedule.js';
@@ -57,7 +57,7 @@ export interface DamagedPoint {
 
 export interface Verdict extends Omit<Checked, 'damagedPoints'> {
   readonly damaged: readonly DamagedPoint[];
-  readonly risks: Readonly<BackupReport['risks']>;
+  readonly risks: NonNullable<BackupReport['risks']>;
 }
 
 export interface Download {
@@ -90,6 +90,8 @@ export interface Target {
   expire(delivery: Delivery, kept: string | undefined): Promise<Delivered>;
   /** @param path lies within the point's tree */
   download(point: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download>;
+  /** Returns undefined unless the point has the file, and can read all of the range. */
+  readFile(point: PointReport, file: MissingFile): Promise<FileRange | undefined>;
   check(how: CheckRequest): Promise<Verdict>;
   /** Only a store has this and the next two. It returns what the next check needs. */
   findings?(): Promise<Findings | undefined>;

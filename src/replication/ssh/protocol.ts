@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { decimal, flag, type Infer, integer, text, uuid } from '../../base/data/schemas.js';
 import { positionSchema, transferSchema, treeStateSchema } from '../../index/schema/replica-rows.js';
-import { missingFilesSchema } from '../../namespace/api/missing-files.js';
+import { missingFileSchema, missingFilesSchema } from '../../namespace/api/missing-files.js';
 
 export const PROTOCOL_VERSION = 1;
 
@@ -21,6 +21,7 @@ export const requestSchema = v.variant('kind', [
   v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag }),
   v.object({ kind: v.literal('send'), from: positionSchema }),
   v.object({ kind: v.literal('check'), state: uuid }),
+  v.object({ kind: v.literal('read'), state: uuid, file: missingFileSchema }),
   v.object({ kind: v.literal('ping') }),
 ]);
 export type Request = Infer<typeof requestSchema>;
@@ -41,6 +42,8 @@ export const helloSchema = v.object({
   /** The state that the directory shows, if it is a replica. */
   holds: v.optional(treeStateSchema),
   interrupted: v.optional(transferSchema),
+  /** The request `read` is known. */
+  readsFiles: v.optional(flag),
 });
 export type Hello = Infer<typeof helloSchema>;
 
@@ -52,3 +55,7 @@ export type Published = Infer<typeof publishedSchema>;
 export const openedSchema = v.object({ transfer: transferSchema });
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });
 export type StateChecked = Infer<typeof checkedSchema>;
+
+const time = v.object({ seconds: v.number(), nanoseconds: whole });
+/** The data is in base64. */
+export const readSchema = v.object({ found: v.optional(v.object({ size: whole, mtime: time, ctime: time, data: text })) });

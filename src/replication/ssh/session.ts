@@ -6,6 +6,7 @@ import { repeatEvery } from '../../base/async/repeater.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
+import type { FileRange, MissingFile } from '../../namespace/api/missing-files.js';
 import type { Incoming, Outgoing } from '../../namespace/api/replicas.js';
 import { type Change, isSamePosition, type Position, START } from '../../namespace/api/tree-changes.js';
 import type { Throttle } from '../pump.js';
@@ -32,6 +33,7 @@ export class Session {
   readonly #channel: Channel<protocol.Reply, protocol.Request>;
   readonly #stopPings: Cancel;
   #isUploading = false;
+  #readsFiles: boolean | undefined;
 
   constructor(
     private readonly address: SshAddress,
@@ -91,6 +93,14 @@ export class Session {
       },
       measure: async () => refuse('ENOTSUP', 'the other machine measures the transfer'),
     };
+  }
+
+  async readFile(state: Uuid, file: MissingFile): Promise<FileRange | undefined> {
+    if (!(this.#readsFiles ??= (await this.hello()).readsFiles))
+      refuse('ENOTSUP', `${this.address.host} cannot send single ranges of files`, 'Upgrade Ostraka there.');
+    const { found } = await this.#ask({ kind: 'read', state, file }, protocol.readSchema);
+    await this.options.throttle?.(found?.data.length ?? 0);
+    return found && { ...found, data: Buffer.from(found.data, 'base64') };
   }
 
   /** Has the other machine read a state completely. */

@@ -13,7 +13,7 @@ import type { Uuid } from '../../base/data/ids.js';
 import type { StoreCredentials } from '../../disk/s3/credentials.js';
 import type { Risk } from '../../disk/s3/versioned-client.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
-import type { MissingFiles } from '../../namespace/api/missing-files.js';
+import type { FileRange, MissingFile, MissingFiles } from '../../namespace/api/missing-files.js';
 import type { Incoming, Outgoing, ReadRange } from '../../namespace/api/replicas.js';
 import type { ObjectOptions } from './packs/objects.js';
 
@@ -161,6 +161,8 @@ export interface BackupStore {
    * @throws OperatingError ENOENT or ENOTDIR for the path
    */
   outgoing(point: Point, path?: readonly string[]): Promise<Outgoing>;
+  /** Returns undefined unless the point with this number has the file, and all of the range can be read. */
+  readFile(point: number, file: MissingFile): Promise<FileRange | undefined>;
   accounts(point: Point): Promise<Buffer | undefined>;
   definitions(point: Point): Promise<Buffer | undefined>;
   /**

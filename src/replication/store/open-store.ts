@@ -8,10 +8,12 @@ import type { Risk, VersionedClient } from '../../disk/s3/versioned-client.js';
 import type { BackupStore, Point, StoreHeader, StoreKey, StoreOptions } from './api.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
+import { readFileRange } from './file-range.js';
 import { readHeader, repairHeader, writeHeader } from './header.js';
 import { beginIncoming } from './incoming.js';
 import { expectedPoints, type Manifest } from './log.js';
 import { Objects } from './packs/objects.js';
+import { ignoreDamage } from './packs/pack-reader.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
 import { changeKey, finishKeyChange, headerFor } from './own-header.js';
 import { pointOf, StoreParts } from './parts.js';
@@ -84,6 +86,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey)
       throw objects.failure('ENOENT', `the backup no longer has the point in time "${state.name}"`);
     return manifest;
   };
+  let manifests: ReadonlyMap<number, Manifest> | undefined;
   let check: Check | undefined;
   return {
     traffic: objects.traffic,
@@ -99,6 +102,10 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey)
       return beginIncoming(store, transfer, options);
     },
     outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
+    async readFile(number, file) {
+      const tree = (manifests ??= (await log.load()).points).get(number)?.tree;
+      return tree && readFileRange(store, tree, file).catch(rethrow).catch(ignoreDamage);
+    },
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),

@@ -69,6 +69,7 @@ t.test('few operations were left out', async (t) => {
     ...wholeClusterOperations.map(({ name }) => name),
     'alert-test',
     'lost-put-back',
+    'lost-from-backup',
     'lost-give-up',
     'share-locate',
     'encryption-slots',

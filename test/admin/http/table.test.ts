@@ -77,7 +77,17 @@ t.test('* does not reach what names a path or a command, or controls access to t
     ...['s3', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-replace', 'lost-put-back'],
     ...['encryption-slots', 'encryption-change', 'token-create', 'token-delete', 'website', 'alert-add-all', 'alert-remove-all'],
     ...['sso-add', 'sso-edit', 'sso-set', 'target-add', 'migrate-buckets', 'migrate-start'],
-    ...['backup-header', 'backup-add', 'backup-change-key', 'backup-restore', 'send', 'receive', 'backup-serve', 'stream-exchange'],
+    ...[
+      'backup-header',
+      'backup-add',
+      'backup-change-key',
+      'backup-forget',
+      'backup-restore',
+      'send',
+      'receive',
+      'backup-serve',
+      'stream-exchange',
+    ],
   ];
   t.same((await refusing(token, 403)).sort(), refused.sort());
   const backups = await rig.token('backups', { scope: ['*', 'backup-header', 'backup-add', 'backup-restore'] });

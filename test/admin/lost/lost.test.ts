@@ -3,6 +3,10 @@ import { createHash } from 'node:crypto';
 import { rename, writeFile as save } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import { putBackFrom } from '../../../src/admin/lost/from-backup.js';
+import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
+import { BackupService } from '../../../src/pool/backups/backup-service.js';
+import { newStoreKey } from '../../../src/replication/store/keys.js';
 import { must } from '../../../src/base/assert.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';
@@ -35,12 +39,16 @@ async function lockedFile(name: string, etag = '', data = content): Promise<numb
   return ino;
 }
 
+async function firstExtent(ino: number) {
+  const { generation } = must(await pool.namespace.metadataStore.inode(ino), 'it exists');
+  return extentOfRow(must((await pool.index.scan(extentRange(ino, generation, 0, undefined, 1)))[0], 'it has data'));
+}
+
 /** Destroys shards of the file's only blob. Without 1 and 2, the first half of the file is still readable. */
 async function lose(ino: number, shards: readonly number[]): Promise<void> {
   const { metadataStore } = pool.namespace;
   await pool.namespace.syncAll();
-  const { generation } = must(await metadataStore.inode(ino), 'it exists');
-  const extent = extentOfRow(must((await pool.index.scan(extentRange(ino, generation, 0, undefined, 1)))[0], 'it has data'));
+  const extent = await firstExtent(ino);
   const location = must(extent.kind === 'blob' ? await metadataStore.locations.find(extent.blob) : undefined, 'it has a blob');
   await pool.storage.free({ ...location, shards: location.shards.map((place, shard) => (shards.includes(shard) ? place : MISSING)) });
   await recordEndangered(pool.index, new Map([[location.blob, shards]]));
@@ -157,6 +165,47 @@ await t.test('a readable file in a lost pack is saved intact, and only its neigh
   await t.rejects(readFile(pool, 'small7'), { code: 'EIO' });
   await ask(pool, { verb: 'lost-give-up', files: (await listed()).map(({ ino, snapshot }) => ({ ino, snapshot })) });
   t.notOk((await problems()).includes('blobs-lost'));
+});
+
+await t.test('a backup repairs every file that it has or that shares its data, and never gives other bytes', async (t) => {
+  const { namespace } = pool;
+  const environment = { clock: systemClock, random: systemRandom };
+  const backups = new BackupService({ pool, ...environment, log: () => undefined });
+  const { header, key } = await newStoreKey(environment, 'unencrypted');
+  const settings = { name: 'usb', target: { address: join(rig.root, 'usb'), key }, path: [], accounts: false, expiresOthers: false };
+  const run = () => backups.perform(undefined, (work) => backups.run('usb', false, work));
+  const write = (name: string): Promise<number> => writeFile(pool, name, pattern(content.length, name.length));
+  const inos = [await write('moved'), await write('given up'), await write('deleted'), await write('rewritten')];
+  const [moved = 0, givenUp = 0, , rewritten = 0] = inos;
+  await backups.perform(undefined, (work) => backups.add(settings, header, false, work));
+  await run();
+  await namespace.snapshots.create('tuesday');
+  await lose(inos[2] ?? 0, [0, 1, 2]);
+  await namespace.unlink(1, 'deleted');
+  await run();
+  await namespace.rename(1, 'moved', 1, 'elsewhere', { noReplace: false, exchange: false });
+  const opened = async (ino: number) => ({ ino, handle: await namespace.open(ino, 2, caller), offset: 0 });
+  const [from, clone, over] = [await opened(moved), await opened(await writeFile(pool, 'clone', Buffer.alloc(0))), await opened(rewritten)];
+  const { mtime } = await namespace.getattr(rewritten);
+  await namespace.copyRange(from, clone, content.length, caller);
+  await namespace.write(rewritten, over.handle, 0, content, caller);
+  await namespace.syncAll();
+  await namespace.setattr(rewritten, { mtime }, caller);
+  for (const ino of [moved, givenUp, rewritten]) await lose(ino, ino === moved ? [1, 2] : [0, 1, 2]);
+  for (const ino of [givenUp, rewritten]) await giveUp({ ino });
+
+  const result = await backups.perform(undefined, (work) => putBackFrom({ pool, backups }, 'usb', false, work));
+  t.match(result, { files: 4, notes: [/--unverified/] });
+  t.same(
+    result.incomplete?.paths.filter((path) => !path.includes('small')),
+    ['/rewritten'],
+  );
+  for (const [name, length] of Object.entries({ elsewhere: 5, clone: 5, 'given up': 8 }))
+    t.ok((await readFile(pool, name)).equals(pattern(content.length, length)), name);
+  t.same(await firstExtent(clone.ino), await firstExtent(moved), 'the clone still shares the data');
+  const all = await listed(true);
+  t.same((await ask(pool, { verb: 'lost-list', givenUp: true, after: { ino: all[0]?.ino ?? 0 } })).files, all.slice(1));
+  await checkRows(pool.index);
 });
 
 await t.test('nothing counts as lost while a disk is offline', async (t) => {

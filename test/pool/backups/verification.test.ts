@@ -3,10 +3,12 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB } from '../../../src/base/limits.js';
 import { StoreError } from '../../../src/disk/s3/failures.js';
+import { reconnecting } from '../../../src/pool/backups/open-target.js';
 import { parseKeep } from '../../../src/pool/backups/retention.js';
 import { ROOT } from '../../namespace/fixture.js';
+import { digestOf } from '../../replication/store/support.js';
 import { check, largestOf, restored, unreadably, withStore, writeNoise } from './damage-support.js';
-import { DAY_MS, HOUR_MS, MINUTE_MS, pair, STORE } from './machines.js';
+import { DAY_MS, type Faults, HOUR_MS, MINUTE_MS, pair, STORE } from './machines.js';
 
 t.test('a run sends a missing pack again, for the older points too', async (t) => {
   const { world, nas, bucket } = await withStore(t, { verifySeconds: 0 });
@@ -72,6 +74,16 @@ for (const address of [STORE, 'ssh://vault/tank/copy'])
     const copy = await restored(world, {}, address);
     t.same([copy.named, await copy.digest('/thesis')], [['/lost'], thesis]);
     t.same((await restored(world, { at }, address)).named, [], 'the last good copy does not expire');
+    const read = (name: string, end: number) =>
+      nas.perform(undefined, (work) =>
+        nas.withTarget({ address }, undefined, work, async (target) =>
+          target.readFile(must((await target.points()).at(-1), 'one'), { path: [name], range: { start: 0, end } }),
+        ),
+      );
+    t.same(
+      [await read('lost', 10), await read('absent', 10), digestOf(must(await read('thesis', 400 * KiB), 'it').data)],
+      [undefined, undefined, thesis],
+    );
     const { snapshots } = nas;
     nas.start();
     await world.pass(MINUTE_MS).then(() => nas.stop());
@@ -114,6 +126,21 @@ t.test('transfers outlast minutes of errors, but not for ever', async (t) => {
   await check(nas);
   await nas.copy();
   t.equal(await (await restored(world)).digest('/photo'), digest);
+});
+
+t.test('a run over ssh connects again if its link breaks, but not if it never had one', async (t) => {
+  const { nas, vault } = await pair(t);
+  await writeNoise(nas, 'photo', 300 * KiB);
+  const run = (faults: Faults[]) =>
+    nas.perform(undefined, (work) =>
+      reconnecting(work, () => {
+        vault.faults = faults.shift() ?? {};
+        return nas.perform(undefined, (own) => nas.run('b', false, own), work.gauge);
+      }),
+    );
+  await t.rejects(run([{ isDown: true }]), { code: 'EHOSTUNREACH' });
+  await run([{ breaksAfterBytes: 100 * KiB }, ...Array<Faults>(20).fill({ isDown: true })]);
+  t.same(await vault.tree('copy'), await nas.tree());
 });
 
 t.test('a snapshot that does not fit is dropped once its large file is deleted', async (t) => {

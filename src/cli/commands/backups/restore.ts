@@ -64,7 +64,7 @@ writable. If the command is interrupted, run it again to continue.`,
   reportIncomplete(
     output,
     result.incomplete,
-    'All other files are restored. A missing range fails with EIO. An earlier point or another backup may have it.',
+    'All other files are restored. A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. An earlier point or another backup may have it.',
   );
   output.result({ pool, ...result });
 });

@@ -1,48 +1,56 @@
 /** `ostraka lost`: lists the files that have lost data, and puts that data back or gives it up. It works on locked files too. */
 import type { ListedLoss, LostList } from '../../../admin/lost/reports.js';
 import type { Client } from '../../../admin/operations.js';
+import { must } from '../../../base/assert.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { FileId } from '../../../durability/recover/lost-file.js';
-import { noun, remoteCommand } from '../../shared/command.js';
+import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { typedPaths } from '../../shared/output.js';
 import { POOL, needsConfirmation } from '../../shared/parameters.js';
 import { serverPath } from '../../shared/path-on-pool.js';
+import { outcomeOf, progressBar, reportIncomplete } from '../backups/transfers.js';
 
 const FILE_HELP = 'the ID or the path that "lost list" shows';
 
 export const lost = noun('lost', 'list the files that have lost data, and put it back or give it up', { examples: ['list photos'] }).of([
   remoteCommand('list', 'list the files that have lost data', {
-    takes: { ...POOL, '--given-up': 'list the files whose lost data was given up' },
+    takes: { ...POOL, '--given-up': 'list the files whose lost data was given up', '--all': 'do not cut a long list off' },
     help: `
 The list includes older versions, and files that only a snapshot has. It shows
 the damage that is known; "ostraka scrub" finds all of it.`,
-  }).action(async ({ output, pool, send }, { givenUp = false }) => {
-    const { more, ...found } = await send({ verb: 'lost-list', givenUp });
+  }).action(async ({ output, pool, read }, { givenUp = false, all = false }) => {
+    const { more, ...found } = await read((client) => (all ? allListed : listed)(client, givenUp));
     const files = found.files.map((file) => ({ id: idText(file), path: pathText(file), bytes: file.bytes }));
     const rows = files.map(({ id, path, bytes }) => [id, formatBytes(bytes), path ?? '(no name)']);
     if (files.length === 0) output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
     else output.table(['ID', 'AFFECTED', 'PATH'], rows);
-    if (more) output.line('There are more. They are listed when these are resolved.');
+    if (more) output.line('There are more, which --all lists.');
     output.result({ pool, files, more });
   }),
-  remoteCommand('put-back', 'restore the lost data of a file from a copy, even if it is locked', {
+  remoteCommand('put-back', 'restore lost data from a backup or from a copy, also in locked files', {
     takes: {
       ...POOL,
-      '<FILE>': FILE_HELP,
-      '<COPY>': 'a complete copy of the file',
+      '[FILE]': FILE_HELP,
+      '[COPY]': 'a complete copy of the file',
+      '--from <BACKUP>': 'repair all files from this backup of the pool, in place of FILE and COPY',
       '--unverified': 'accept the copy even if the pool has no checksum of the lost bytes',
     },
     help: `
 Only the lost data is replaced. The file keeps its lock, times, ETag and
 version. All disks must be online or replaced. The daemon reads COPY, and
-compares it with the file's size, readable bytes, ETag and checksums.`,
-    examples: ['photos /records/tax.pdf /backup/tax.pdf'],
-  }).action(async ({ context, output, pool, open }, { unverified = false, ...given }) => {
-    const copy = serverPath(context, given.copy);
+compares it with the file's size, readable bytes, ETag and checksums.
+
+--from also covers data that was given up. Run "ostraka scrub" first, so that
+all damage is known. The exit code is 10 if files are left, which it names.`,
+    examples: ['photos --from cloud', 'photos /records/tax.pdf /backup/tax.pdf'],
+  }).action(async ({ context, output, pool, open, usage }, { unverified = false, from, file: named = '', ...given }) => {
+    if (from === undefined ? given.copy === undefined : named !== '') usage('give either a file and its copy, or --from');
+    if (from !== undefined) return fromBackup({ output, pool, open }, from, unverified);
+    const copy = serverPath(context, given.copy ?? '');
     const result = await open(async (client) => {
-      const file = await findFile(client, given.file);
+      const file = await findFile(client, named);
       output.note('Comparing the copy with the file…');
       return client.request({ verb: 'lost-put-back', file, copy, unverified });
     });
@@ -75,6 +83,35 @@ still be put back later. All disks must be online or replaced.`,
   }),
 ]);
 
+async function fromBackup(
+  { output, pool, open }: Pick<Session, 'output' | 'pool' | 'open'>,
+  name: string,
+  unverified: boolean,
+): Promise<void> {
+  const outcome = await open(async (client) => {
+    await client.request({ verb: 'lost-from-backup', name, unverified });
+    return outcomeOf(client, progressBar(output));
+  });
+  const result = must(outcome.put_back, 'it has put data back');
+  const { files, bytes, incomplete, notes } = result;
+  output.warnings(notes);
+  if (bytes === 0 && incomplete === undefined) output.line('No file is known to have lost data. "ostraka scrub" finds all damage.');
+  else output.line(`Put back ${formatBytes(bytes)} from backup "${name}", which repairs ${plural(files, 'file')}.`);
+  reportIncomplete(output, incomplete, 'Try another backup, or a copy of each file.');
+  output.result({ pool, name, ...result });
+}
+
+async function allListed(client: Client, givenUp: boolean): Promise<LostList> {
+  const files: ListedLoss[] = [];
+  for (let more = true; more;) {
+    const last = files.at(-1);
+    const page = await client.request({ verb: 'lost-list', givenUp, after: last && idOf(last) });
+    files.push(...page.files);
+    ({ more } = page);
+  }
+  return { files, more: false };
+}
+
 const idText = ({ ino, snapshot }: FileId): string => (snapshot === undefined ? String(ino) : `${ino}@${snapshot}`);
 const pathText = ({ path }: ListedLoss): string | null => (path === null ? null : typedPaths([path]).join());
 const listed = (client: Client, givenUp: boolean): Promise<LostList> => client.request({ verb: 'lost-list', givenUp });
@@ -85,7 +122,7 @@ async function findFile(client: Client, text: string): Promise<FileId> {
   const [, ino, snapshot] = /^(\d{1,15})(?:@(\d{1,15}))?$/.exec(text) ?? [];
   if (ino !== undefined) return { ino: Number(ino), snapshot: snapshot === undefined ? undefined : Number(snapshot) };
   for (const givenUp of [false, true]) {
-    const file = (await listed(client, givenUp)).files.find((each) => pathText(each) === text);
+    const file = (await allListed(client, givenUp)).files.find((each) => pathText(each) === text);
     if (file !== undefined) return idOf(file);
   }
   throw new OperatingError('ENOENT', `"${text}" is not among the files that have lost data`, {

@@ -1,0 +1,127 @@
+/**
+ * Fetches lost ranges from a backup. A point holds the original of a range if the pool's snapshot of that point has the same extent, or if
+ * its file has the same size, modification time and change time. No program can set the last of these.
+ */
+import { Buffer } from 'node:buffer';
+import { systemClock } from '../../base/async/clock.js';
+import { ignoreFailure } from '../../base/errors.js';
+import type { LostExtent, LostFile } from '../../durability/recover/lost-file.js';
+import type { InodeRow } from '../../index/schema/inode-row.js';
+import { sameTime } from '../../namespace/api/file-clock.js';
+import { FILE_RANGE_BYTES_MAX, type MissingFile } from '../../namespace/api/missing-files.js';
+import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { Span } from '../../namespace/content/saved-ranges.js';
+import { piecesFrom } from '../../namespace/replicas/content-pieces.js';
+import { missingAt } from '../../namespace/replicas/missing-ranges.js';
+import { SavedTree } from '../../namespace/replicas/saved-tree.js';
+import { rowAt } from '../../namespace/replicas/tree-states.js';
+import type { PointReport } from '../../pool/backups/results.js';
+import { type Site, stored } from '../../pool/backups/site.js';
+import type { Target } from '../../pool/backups/target.js';
+import type { Pool } from '../../pool/pool.js';
+import { matchesDigests } from './put-back.js';
+
+/** Of the points since a file last changed, this many of the oldest and of the newest are asked, and as many from before. */
+const POINTS_AT_EACH_END = 4;
+
+/** A place where the backup may have a file. With `tree`, the pool still has the point's state. */
+export interface Candidate {
+  readonly point: PointReport;
+  readonly name: MissingFile;
+  readonly tree?: SavedTree;
+}
+
+export class BackupCopies {
+  /** A copy was passed over, because only its size and modification time agree. */
+  hasUnverified = false;
+
+  private constructor(
+    private readonly pool: Pool,
+    private readonly target: Target,
+    private readonly top: number,
+    private readonly points: readonly (PointReport & { readonly snapshot: Snapshot | undefined })[],
+    private readonly unverified: boolean,
+  ) {}
+
+  /** @param path the directory that the backup copies */
+  static async open(pool: Pool, site: Site, target: Target, path: readonly string[], unverified: boolean): Promise<BackupCopies> {
+    const states = new Map((await site.states(path)).map(({ state, snapshot }) => [state.id as string, snapshot]));
+    const points = (await target.points()).map((point) => ({ ...point, snapshot: states.get(point.state) }));
+    return new BackupCopies(pool, target, (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0, points, unverified);
+  }
+
+  async #nameIn(snapshot: Pick<Snapshot, 'id' | 'full'>, ino: number): Promise<{ name: MissingFile; tree: SavedTree } | undefined> {
+    const tree = await SavedTree.open(this.pool.index, systemClock, snapshot, this.top);
+    const row = await tree.member(ino);
+    let place = row && (await tree.placeOf(row));
+    if (row !== undefined && place === undefined) await tree.walk((link) => void (link.ino === ino && (place = link.place)));
+    return place && { name: await missingAt(tree, place, { start: 0, end: row?.size ?? 0 }), tree };
+  }
+
+  async candidatesFor({ inode, state }: LostFile): Promise<Candidate[]> {
+    const candidates: Candidate[] = [];
+    for (const point of this.points.filter(({ snapshot }) => snapshot !== undefined).slice(-POINTS_AT_EACH_END)) {
+      const found = point.snapshot && (await this.#nameIn(point.snapshot, inode.ino));
+      if (found !== undefined) candidates.unshift({ point, ...found });
+    }
+    const own = await this.#nameIn(this.pool.namespace.snapshots.all().find(({ id }) => id === state.id) ?? state, inode.ino);
+    const earlier = this.points.filter(({ at }) => at < inode.ctime.seconds);
+    const later = this.points.filter(({ at }) => at >= inode.ctime.seconds);
+    const ends = [...later.slice(0, POINTS_AT_EACH_END), ...later.slice(-POINTS_AT_EACH_END), ...earlier.slice(-POINTS_AT_EACH_END)];
+    return own === undefined ? candidates : [...candidates, ...[...new Set(ends)].map((point) => ({ point, name: own.name }))];
+  }
+
+  async #isUnchanged({ state, inode: row }: LostFile, tree: SavedTree, { start, end }: Span): Promise<boolean> {
+    const { metadataStore } = this.pool.namespace;
+    const base = { state: tree.state, row: await tree.row(row.ino) };
+    for (let at = start; at < end;) {
+      const [first] = (await metadataStore.exclusively(() => piecesFrom(metadataStore.index, { state, row }, base, at))).pieces;
+      if (first?.kind !== 'keep' || first.offset !== at) return false;
+      at += first.bytes;
+    }
+    return true;
+  }
+
+  /** Returns the bytes of a range and the file's attributes, unless the point lacks some of them. */
+  async #read(
+    { point, name }: Candidate,
+    { start, end }: Span,
+  ): Promise<(Pick<InodeRow, 'size' | 'mtime' | 'ctime'> & { data: Buffer }) | undefined> {
+    const pieces: Buffer[] = [];
+    for (let at = start; ; at += FILE_RANGE_BYTES_MAX) {
+      const found = await this.target.readFile(point, { ...name, range: { start: at, end: Math.min(end, at + FILE_RANGE_BYTES_MAX) } });
+      if (found === undefined) return undefined;
+      pieces.push(found.data);
+      if (at + FILE_RANGE_BYTES_MAX >= end) return { ...found, data: Buffer.concat(pieces) };
+    }
+  }
+
+  /** Returns all bytes of an extent. Those that can be read come from the pool, and the backup must not contradict them. */
+  async fetch(file: LostFile, lost: LostExtent, candidate: Candidate): Promise<Buffer | undefined> {
+    const [{ inode }, { offset, bytes }, parts] = [file, lost.extent, [] as Buffer[]];
+    const span = { start: offset, end: offset + bytes };
+    const isSame = candidate.tree !== undefined && (await this.#isUnchanged(file, candidate.tree, span));
+    const whole = await this.#read(candidate, span);
+    let [start, isProved] = [offset, true];
+    for (const { bytes: length, data } of lost.pieces) {
+      const range = { start, end: (start += length) };
+      const copy = whole
+        ? { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) }
+        : data
+          ? undefined
+          : await this.#read(candidate, range);
+      const part = data ?? copy?.data;
+      if (part?.length !== length || copy?.data.equals(part) === false) return undefined;
+      if (!isSame && copy !== undefined && (copy.size !== inode.size || !sameTime(copy.mtime, inode.mtime))) return undefined;
+      isProved &&= isSame || copy === undefined || sameTime(copy.ctime, inode.ctime);
+      parts.push(part);
+    }
+    const all = Buffer.concat(parts);
+    const read = async (at: number, count: number): Promise<Buffer> => all.subarray(at - offset, at - offset + count);
+    const hasDigests = await matchesDigests(this.pool.diskSet.membership.poolId, lost, { read }).catch(ignoreFailure);
+    if (hasDigests === undefined) return undefined;
+    if (isProved || hasDigests || this.unverified) return all;
+    this.hasUnverified = true;
+    return undefined;
+  }
+}

@@ -1,0 +1,94 @@
+/** Puts back every lost or given-up range that a backup has. A file that cannot be repaired holds up no other (I16). */
+import { Buffer } from 'node:buffer';
+import { checkDisks, lostBytesOf, type LostExtent, type LostFile } from '../../durability/recover/lost-file.js';
+import { asOperatingError } from '../../base/errors.js';
+import { classOf } from '../../index/schema/class-rows.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
+import { toText } from '../../namespace/objects/keys.js';
+import type { Work } from '../../pool/backups/site.js';
+import type { PutBackResult } from '../../pool/backups/results.js';
+import type { Host } from '../api/host.js';
+import { BackupCopies, type Candidate } from './backup-copies.js';
+import { changing, filesWith, list, lostBlobs, repairSharers } from './lost-files.js';
+import { SharedRepairs } from './shared-repairs.js';
+
+/** With these errors, the file has changed or gone meanwhile. What is left of it is listed at the end. */
+const LOCAL_FAILURES: readonly string[] = ['EBUSY', 'ENOENT', 'EAGAIN'];
+
+export async function putBackFrom(
+  { pool, backups }: Pick<Host, 'pool' | 'backups'>,
+  name: string,
+  unverified: boolean,
+  work: Work,
+): Promise<PutBackResult> {
+  const backup = await backups.definitions.get(name);
+  const lostNow = async () => (await lostBlobs(pool)).add(GIVEN_UP);
+  const measure = async (): Promise<{ count: number; bytes: number }> => {
+    const sum = { count: 0, bytes: 0 };
+    for await (const { bytes } of filesWith(pool, await lostNow())) [sum.count, sum.bytes] = [sum.count + 1, sum.bytes + bytes];
+    return sum;
+  };
+  const [before, repairs] = [await measure(), new SharedRepairs(pool)];
+  if (before.count > 0) checkDisks(pool.diskSet);
+  const { hasUnverified } = await changing(pool, (open) =>
+    backups.withTarget(backup.target, backup.limit, work, async (target) => {
+      const copies = await BackupCopies.open(pool, backups.site, target, backup.path, unverified);
+      work.gauge.begin('receiving');
+      work.gauge.expect({ count: 0, bytes: before.bytes });
+      for await (const id of filesWith(pool, await lostNow()))
+        await open(id)
+          .then((file) => repairFile(file, { copies, repairs, work, blobBytes: pool.storage.blobBytesMax }))
+          .catch((thrown: unknown) => {
+            if (!LOCAL_FAILURES.includes(asOperatingError(thrown).code)) throw thrown;
+          });
+      await repairSharers(pool, repairs);
+      return copies;
+    }),
+  );
+  const [left, { files }] = [await measure(), await list(pool, await lostNow())];
+  const paths = files.map(({ path, ino }) => (path === null ? `(inode ${ino})` : `/${toText(path)}`));
+  return {
+    files: Math.max(0, before.count - left.count),
+    bytes: Math.max(0, before.bytes - left.bytes),
+    ...(left.count > 0 && { incomplete: { count: left.count, paths } }),
+    notes:
+      left.count > 0 && hasUnverified ? ['Some copies agree only in their size and modification time. --unverified accepts them.'] : [],
+  };
+}
+
+interface Parts {
+  readonly copies: BackupCopies;
+  readonly repairs: SharedRepairs;
+  readonly work: Work;
+  readonly blobBytes: number;
+}
+
+async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Parts): Promise<void> {
+  let candidates: Candidate[] | undefined;
+  const fetch = async (lost: LostExtent): Promise<Buffer | undefined> => {
+    if (lostBytesOf(lost.pieces) === 0) return Buffer.concat(lost.pieces.flatMap(({ data }) => data ?? []));
+    let data: Buffer | undefined;
+    for (const candidate of (candidates ??= await copies.candidatesFor(file))) data ??= await copies.fetch(file, lost, candidate);
+    return data;
+  };
+  // A given-up extent can be longer than a blob. Its rest then follows in another pass.
+  for (let from = 0; from < Infinity;) {
+    const extents = file.lostExtents(from);
+    from = Infinity;
+    for await (const lost of extents) {
+      work.signal.throwIfAborted();
+      const bytes = lost.location === undefined ? Math.min(blobBytes, lost.extent.bytes) : lost.extent.bytes;
+      const rest = bytes < lost.extent.bytes ? [{ bytes: lost.extent.bytes - bytes, data: undefined }] : [];
+      work.gauge.advance({ count: 0, bytes });
+      if (await repairs.share(lost)) continue;
+      const data = await fetch(
+        rest.length === 0 ? lost : { ...lost, extent: { ...lost.extent, bytes }, pieces: [{ bytes, data: undefined }] },
+      );
+      if (data === undefined) continue;
+      await repairs.replace(lost, [{ bytes, data }, ...rest], classOf(file.inode));
+      if (rest.length === 0) continue;
+      from = lost.extent.offset + bytes;
+      break;
+    }
+  }
+}
