@@ -149,7 +149,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     objects,
     outbox,
     snapshots,
-    replicas: new PoolReplicas({ ...common, ...parts, changes, buckets, snapshots, oldState, windows, stopped, checkWritable }),
+    replicas: new PoolReplicas({ ...restoring, snapshots, oldState, windows, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     dedup: new PoolDedup({ ...rewriting, windows }),

@@ -308,3 +308,17 @@ export async function importAccounts(receiver: AccountReceiver, source: Uuid, by
     ? [...notes.slice(0, NOTES_MAX), `${notes.length - NOTES_MAX} more accounts differ from the sender's.`]
     : notes;
 }
+
+/**
+ * Returns the users of this pool who may be other people than another pool's users of the same names.
+ * @param bytes that pool's export, in which a common key shows that two users are one
+ */
+export async function ownUsers(receiver: AccountReceiver, source: Uuid, bytes: Buffer | undefined): Promise<string[]> {
+  const { accounts } = receiver;
+  const [known, prefix] = [new Set(await readFingerprints(receiver)), digest(source, SOURCE_CHARACTERS)];
+  const common = (bytes === undefined ? [] : parse(bytes).key).filter(
+    ({ name: id, secret, user }) => accounts.accessKey(id)?.secret === secret && accounts.accessKey(id)?.user === user,
+  );
+  const proven = new Set(common.map(({ user }) => user));
+  return describe(accounts).user.flatMap((user) => (proven.has(user.name) || known.has(prefix + digestOf('user', user)) ? [] : user.name));
+}

@@ -6,7 +6,7 @@ import { copiesReportSchema } from '../../pool/backups/backup-report.js';
 import { keepSchema } from '../../pool/backups/definitions.js';
 import { pointReportSchema } from '../../pool/backups/results.js';
 import { stored } from '../../pool/backups/site.js';
-import { nothing, operation } from '../api/operation.js';
+import { operation } from '../api/operation.js';
 import { directoryScope, namesOf, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
@@ -115,9 +115,9 @@ const transferOperations = [
     access: 'token',
     changes: true,
     request: { path },
-    answer: nothing,
+    answer: v.object({ held: about('The buckets whose lifecycle rules now wait for `lifecycle-confirm`.', v.optional(v.array(text))) }),
     audit: { fields: ['path'] },
-    run: ({ pool }, request) => pool.namespace.replicas.promote(stored(namesOf(request.path))).then(() => ({})),
+    run: ({ pool }, request) => pool.namespace.replicas.promote(stored(namesOf(request.path))).then((held) => ({ held })),
   }),
   operation({
     name: 'receive-abort',

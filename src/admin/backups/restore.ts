@@ -1,8 +1,12 @@
 /** The operation that restores a backup. */
 import * as v from 'valibot';
-import { about, integer, text } from '../../base/data/schemas.js';
+import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { normaliseTarget } from '../../pool/backups/open-target.js';
+import type { Definer } from '../../pool/backups/restored-definitions.js';
+import { checkDefinition } from '../../pool/members/class-disks.js';
+import { parseAccess } from '../../pool/targets/access.js';
+import { membersOf } from '../api/members.js';
 import { operation } from '../api/operation.js';
 import { SECONDS_MAX } from '../limits.js';
 import { TransferTask } from './transfer-task.js';
@@ -18,12 +22,13 @@ export const restoreOperations = [
       name: about('A backup of this pool, in place of `address`, `key` and `credentials`.', v.optional(text)),
       ...{ address: v.optional(address), key, credentials, limit, into: path, accounts: off },
       path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
+      exact: about('Brings back locks, buckets, versions and permissions as they were, wherever the files go.', v.optional(flag)),
       at: about('Seconds since 1970. The default is the newest point.', v.optional(integer(0, SECONDS_MAX))),
       point: about('A point as `backup-points` names it.', v.optional(text)),
       source: about('The start of the id of the pool whose points count. With `name`, the default is this pool.', v.optional(text)),
     },
     ...transfer,
-    audit: { fields: ['name', 'address', 'into', 'path', 'at', 'point', 'accounts'], answer: ['outcome'] },
+    audit: { fields: ['name', 'address', 'into', 'path', 'at', 'point', 'accounts', 'exact'], answer: ['outcome'] },
     async run(host, request, { connection }) {
       const { backups } = host;
       const { name, address: from } = request;
@@ -32,7 +37,24 @@ export const restoreOperations = [
         name === undefined ? { ...request, address: normaliseTarget(from ?? '') } : (await backups.definitions.get(name)).target;
       const own = name !== undefined &&
         request.source === undefined && { source: backups.site.id, lastState: (await backups.definitions.get(name)).lastState };
-      const options = { ...request, ...own, into: namesOf(request.into), path: namesOf(request.path) };
+      const definer: Definer = {
+        defineClass: async (wanted) => {
+          const [members, { classes }] = [membersOf(host.pool, 'storage classes cannot be changed'), host.pool.namespace];
+          await members.exclusively(async () => {
+            checkDefinition(classes.defined, wanted, members.membership.members);
+            await classes.define(wanted);
+          });
+        },
+        addTarget: (target, json, settings) => host.targets.add(target, parseAccess(json), settings, false),
+      };
+      const options = {
+        ...request,
+        ...own,
+        into: namesOf(request.into),
+        path: namesOf(request.path),
+        exact: request.exact === true,
+        definer,
+      };
       const { restore } = await import('../../pool/backups/restore.js');
       return TransferTask.begin(host, connection, async (work) => ({
         received: await backups.withTarget(access, request.limit, work, (target) => restore(backups.site, target, options, work)),

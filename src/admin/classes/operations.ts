@@ -5,7 +5,7 @@ import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
 import { COMPRESSION_LEVEL_MAX } from '../../base/values/compression.js';
-import { movesToClass } from '../../frontend/s3/api/lifecycle.js';
+import { movesToClass } from '../../namespace/api/lifecycle.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { classDescriptionSchema } from '../../monitoring/api/class-report.js';
 import { describeClass, indexSurvives } from '../../monitoring/status/class-status.js';

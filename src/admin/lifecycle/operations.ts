@@ -81,6 +81,17 @@ export const lifecycleOperations = [
     run: ({ lifecycle }, request) => lifecycle.rules(request.bucket, request),
   }),
   operation({
+    name: 'lifecycle-confirm',
+    summary: 'Let the held lifecycle rules of a bucket take effect',
+    access: 'console',
+    changes: true,
+    request: { bucket: text },
+    answer: lifecycleReportSchema,
+    route: ofBucket,
+    audit: { fields: ['bucket'], answer: ['rules'] },
+    run: ({ lifecycle }, { bucket }) => lifecycle.confirm(bucket),
+  }),
+  operation({
     name: 'lifecycle-run',
     summary: 'Apply the lifecycle rules of a bucket now',
     ...pass,

@@ -15,7 +15,7 @@ import { orphanKey, parseNumberKey, tableRange, TABLES } from '../../index/schem
 import { decodeNumber } from '../../index/schema/work-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { dropContent } from '../../namespace/content/content.js';
-import { isChanging, SPOOL_SESSION } from '../../namespace/transactions/replica-set.js';
+import { isChanging, SPOOL_SESSION, isStagedRestore } from '../../namespace/transactions/replica-set.js';
 import { attempt, inodeAt, pagesOf, rowsOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
@@ -37,6 +37,8 @@ export async function checkReplicas(reading: Reading, findings: Findings, { dama
 async function checkReplica(reading: Reading, findings: Findings, replica: ReplicaRow): Promise<void> {
   const { directory: ino, receipt } = replica;
   const row = await inodeAt(reading, ino);
+  // The pool discards such a restore by itself.
+  if (row === undefined && isStagedRestore(replica)) return;
   if (row === undefined || (row !== 'damaged' && !isDirectory(row.mode))) {
     const message = `directory ${ino} is recorded as a replica, but does not exist`;
     return findings.add('replica-stray', { ino }, message, 'the record is removed', forget(ino));
@@ -73,6 +75,7 @@ function discard(directory: number, lost: number): Repair {
     const value = await change.get(key);
     const now = value && decodeReplica({ key, value });
     if (now?.receipt?.phase !== 'staging' || (await change.inode(lost)) !== undefined) return false;
+    if (isStagedRestore(now)) return forget(directory)(change);
     const row = { ...now, receipt: undefined };
     change.put(key, encodeReplica(row));
     change.onCommit(() => change.replicas.set(directory, row));

@@ -53,6 +53,8 @@ const receiptSchema = v.object({
   recovery: whole,
   /** The directory becomes an ordinary one afterwards. */
   promotes: flag,
+  /** From `applying` on: the spool of the records has the plan of a restore, which makes a plain copy or brings back everything. */
+  restores: v.optional(v.picklist(['copy', 'all'])),
   /** The directory was made for this transfer. */
   madeDirectory: v.optional(flag),
   /** From `applying` on: the snapshot that readers see, and whether it outlasts the transfer. */
@@ -82,7 +84,11 @@ export interface ReceivedRow {
   readonly directory: number;
   readonly snapshot: number;
   readonly state: TreeState;
+  /** What the sender has defined outside the tree, for a restore. */
+  readonly definitions?: string | undefined;
 }
+
+const receivedSchema = v.object({ ...treeStateSchema.entries, definitions: v.optional(text) });
 
 const encodeJson = (value: object): Buffer => new ByteWriter(512).u8(VERSION).text(JSON.stringify(value)).view();
 
@@ -105,7 +111,7 @@ export function decodeReplica({ key, value }: Row): ReplicaRow {
 
 export const receivedKey = (directory: number, snapshot: number): Buffer => keyOf(TABLES.received).number(directory).number(snapshot).end();
 export const receivedRange = (directory: number, limit: number): Range => keyOf(TABLES.received).number(directory).range(limit);
-export const encodeReceived = ({ state }: ReceivedRow): Buffer => encodeJson(state);
+export const encodeReceived = ({ state, definitions }: ReceivedRow): Buffer => encodeJson({ ...state, definitions });
 
 /** @throws DecodeError */
 export function parseReceivedKey(key: Uint8Array): Omit<ReceivedRow, 'state'> {
@@ -117,7 +123,8 @@ export function parseReceivedKey(key: Uint8Array): Omit<ReceivedRow, 'state'> {
 
 /** @throws DecodeError */
 export function decodeReceived({ key, value }: Row): ReceivedRow {
-  return { ...parseReceivedKey(key), state: decodeJson(value, 'received state', treeStateSchema) };
+  const { definitions, ...state } = decodeJson(value, 'received state', receivedSchema);
+  return { ...parseReceivedKey(key), state, ...(definitions !== undefined && { definitions }) };
 }
 
 /** While changes are applied, this row holds the inode that a sender's id has in the base, or has been given since. */

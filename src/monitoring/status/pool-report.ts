@@ -43,6 +43,7 @@ import { deriveHealth, type DiskFacts, type OpenPoolFacts } from '../health/verd
 import { reportClasses } from './class-status.js';
 import { reportQuotas } from './quota-usage.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
+import { restoreNotes } from './restore-notes.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -121,7 +122,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   });
   const warnings = await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data'));
   const remarks = [...notes(options, emptied, keptUnknown), ...(await secretNotes(pool, examined, warnings.length > 0))];
-  remarks.push(...(await loanNotes(pool, lost)));
+  remarks.push(...(await loanNotes(pool, lost)), ...restoreNotes(pool));
   const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
   return {
     pool: name,

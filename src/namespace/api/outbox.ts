@@ -11,7 +11,7 @@ export type { EventRow, TargetRow };
 export const [NOTIFICATION_SETTING, REPLICATION_SETTING] = ['notification', 'replication'] as const;
 
 /**
- * Returns a bucket's settings with the rules of `present` in place of its own. No snapshot or backup holds the targets, and a name may stand
+ * Returns a bucket's settings with the rules of `present` in place of its own. No snapshot or stream holds the targets, and a name may stand
  * for another server by now, so the rules from there are never applied.
  */
 export function withRulesOf(present: BucketRow | undefined, settings: ReadonlyMap<string, string>): Map<string, string> {

@@ -7,6 +7,7 @@
 import type { Uuid } from '../../base/data/ids.js';
 import type { ReplicaRow, Transfer, TreeState } from '../../index/schema/replica-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from './missing-files.js';
+import type { RestorePlan } from './restore-plan.js';
 import type { Snapshot } from './snapshots.js';
 import type { Change, NodeId, Position } from './tree-changes.js';
 
@@ -82,6 +83,8 @@ export interface ReceiveOptions {
   readonly force?: boolean | undefined;
   /** The directory is writable afterwards, as for a restore. */
   readonly promote?: boolean | undefined;
+  /** Goes with `promote`. It is called once all changes have arrived. Without it, they are applied as they are. */
+  readonly plan?: (() => Promise<RestorePlan>) | undefined;
 }
 
 export interface Received {
@@ -116,12 +119,12 @@ export interface ReplicaStore {
   givenUp(path: readonly string[], snapshot?: Snapshot): Promise<MissingFiles>;
   incoming(options: ReceiveOptions): Promise<Incoming<Received>>;
   all(): Promise<Replica[]>;
-  /** Returns undefined unless the directory is a replica. */
+  /** Returns undefined unless the directory is a replica, or has an interrupted restore. */
   at(path: readonly string[]): Promise<Replica | undefined>;
   /** Returns the states of a directory, oldest first. Two pools can continue from any state whose id both list. */
   states(pool: Uuid, path: readonly string[]): Promise<KeptState[]>;
-  /** Makes a replica writable, and discards an interrupted transfer. */
-  promote(path: readonly string[]): Promise<void>;
+  /** Makes a replica writable, and discards an interrupted transfer. Returns the buckets whose lifecycle rules it has held. */
+  promote(path: readonly string[]): Promise<string[]>;
   /** Discards an interrupted transfer, and frees its space. Returns false if there is none. */
   abort(path: readonly string[]): Promise<boolean>;
   /** Ends the application of changes at its next step, as before a stop or a takeover. `resume` or the next daemon continues it. */

@@ -19,7 +19,9 @@ import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
 import { type ApplyPlan, ApplyStep } from './apply-step.js';
 import { asReceiver, changeReceipt, inconsistent, type ReceiverParts, receivingAt } from './receipts.js';
 import { goneName, holdingName } from './replica-links.js';
+import { Restoring } from './restoring.js';
 import type { SpooledRecord } from './spool.js';
+import { loadPlan } from './stored-plan.js';
 
 /** A record can add as much again as CHANGE_STEP_BYTES, when it drops a file whose data a snapshot saves. */
 const STEP_BYTES = CHANGE_STEP_BYTES / 2;
@@ -30,18 +32,27 @@ const NAME_SUFFIX_MAX = 100;
 
 export class Application {
   #steps = 0;
+  #restoring: Restoring | undefined;
 
   constructor(
     private readonly parts: ReceiverParts,
     private readonly plan: ApplyPlan,
   ) {}
 
+  /** The records that undo a restore are applied as they are. */
+  async #loadRestoring(): Promise<void> {
+    const { parts, plan } = this;
+    const { restores, records } = receivingAt(parts.metadataStore, plan.directory).receipt;
+    if (restores !== undefined && plan.origin === undefined) this.#restoring ??= new Restoring(parts, plan, await loadPlan(parts, records));
+  }
+
   async apply(records: readonly SpooledRecord[]): Promise<void> {
+    await this.#loadRestoring();
     for (let at = 0; at < records.length;) {
       const { record, bytes } = must(records[at], 'a record');
       if (record.kind !== 'bucket') at = await this.#step((step) => this.#applySome(step, records, at));
       else {
-        await this.#bucket(record.id, record.bucket, bytes);
+        await this.#bucket(record.id, record.bucket && this.#restoring ? this.#restoring.bucket(record.bucket) : record.bucket, bytes);
         at++;
       }
     }
@@ -53,7 +64,7 @@ export class Application {
       const next = records[at];
       if (next === undefined || next.record.kind === 'bucket') return at;
       if (at > first && (at - first >= CHANGE_STEP_ROWS || step.change.entryBytes + next.bytes > STEP_BYTES)) return at;
-      if (!(await step.apply(next.record))) return at;
+      if (!(await (this.#restoring?.apply(step, next.record) ?? step.apply(next.record)))) return at;
       step.pass(next.bytes);
     }
   }
@@ -81,7 +92,9 @@ export class Application {
     const { buckets, metadataStore } = this.parts;
     const directory = await this.#step(async (step) => (await step.links.directory(await step.inoOf(id))).ino);
     const present = metadataStore.buckets.get(directory);
-    if (carried === undefined) return this.#endBucket(present, async (step) => step.pass(bytes));
+    // A plain copy leaves a bucket that its directory already is.
+    if (carried === undefined)
+      return this.#endBucket(this.#restoring === undefined ? present : undefined, async (step) => step.pass(bytes));
     const put = (name: string): Promise<void> =>
       this.#step(async (step) => {
         if (present === undefined) await this.#checkNewBucket(step, directory, name);
@@ -105,7 +118,8 @@ export class Application {
       }
       const policy = carried.settings.has(ACCESS_SETTINGS.policy) ? ' While its policy has the old name, S3 refuses requests for it.' : '';
       if (suffix > 1) this.plan.note(`The bucket "${carried.name}" is called "${name}" here, because its name is taken.${policy}`);
-      if (hasRules(carried)) this.plan.note(`The bucket "${name}" comes without its rules for notifications and replication.`);
+      if (hasRules(carried) && this.#restoring?.knowsRules !== true)
+        this.plan.note(`The bucket "${name}" comes without its rules for notifications and replication.`);
       return;
     }
     refuse('EEXIST', `no name is free for the bucket "${carried.name}"`);
@@ -167,10 +181,14 @@ export class Application {
   /** Follows the last record. It destroys what is left in the holding directory, and then that. */
   async sweep(): Promise<void> {
     const { metadataStore } = this.parts;
+    await this.#loadRestoring();
+    const restoring = this.#restoring;
+    if (restoring !== undefined) await this.#step((step) => restoring.endNode(step));
     while (receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding !== 0) {
       const bucket = await this.#step((step) => this.#sweepSome(step));
       if (bucket !== undefined) await this.#endBucket(bucket);
     }
+    await restoring?.finish();
   }
 
   /** Stops at the directory of a bucket, and returns that bucket. */

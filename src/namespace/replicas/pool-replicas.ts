@@ -15,6 +15,7 @@ import { SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
 import { givenUpIn } from './missing-ranges.js';
+import { holdLifecycles } from './held-lifecycles.js';
 import { Publication } from './publication.js';
 import { asReceiver, putReplica, type ReceiverParts } from './receipts.js';
 import { Receiver } from './receiver.js';
@@ -22,7 +23,7 @@ import { SavedTree } from './saved-tree.js';
 import { Sender } from './sender.js';
 import { keptStates, pathText, rowAt } from './tree-states.js';
 
-export type PoolReplicasOptions = Omit<ReceiverParts, 'readSlots' | 'checkRunning'> & {
+export type PoolReplicasOptions = Omit<ReceiverParts, 'readSlots' | 'checkRunning' | 'isInUse'> & {
   readonly background: Background;
   readonly stopped: () => boolean;
   /** @throws OperatingError EROFS */
@@ -39,6 +40,7 @@ export class PoolReplicas implements api.ReplicaStore {
   readonly #users = new Set<{ directory: Ino }>();
   #failure: OperatingError | undefined;
   #isPaused = false;
+  #willDiscard = false;
   #cancelRetry: (() => void) | undefined;
 
   constructor(options: PoolReplicasOptions) {
@@ -46,7 +48,9 @@ export class PoolReplicas implements api.ReplicaStore {
       if (this.#isPaused || options.stopped())
         refuse('ECANCELED', 'the daemon is stopping', 'The transfer can be continued after its next start.');
     };
-    this.#parts = { ...options, readSlots: new Semaphore(SEND_READS_MAX), checkRunning };
+    const isInUse = (directory: Ino): boolean => [...this.#users].some((user) => user.directory === directory);
+    options.metadataStore.replicas.onAbandoned = () => this.#discardAbandoned();
+    this.#parts = { ...options, readSlots: new Semaphore(SEND_READS_MAX), checkRunning, isInUse };
     options.snapshots.afterReplicaChange = () => this.#publishing.enqueue(() => this.#finishOthers());
   }
 
@@ -115,7 +119,7 @@ export class PoolReplicas implements api.ReplicaStore {
       const { code, message } = (this.#failure = asOperatingError(thrown));
       this.#retryLater();
       throw new OperatingError(code, `the received changes cannot be applied now: ${message}`, {
-        hint: 'The replica shows its old state, and the pool applies them as soon as it can.',
+        hint: 'The replica shows its old state, and the pool applies them as soon as it can. To discard them, run "ostraka receive POOL --into DIR --abort".',
       });
     }
   }
@@ -142,10 +146,33 @@ export class PoolReplicas implements api.ReplicaStore {
   resume(): void {
     const { metadataStore, background } = this.#parts;
     this.#isPaused = false;
+    this.#discardAbandoned();
     if (!metadataStore.replicas.all().some(isUnfinished)) return;
     background.run(
       'application of received changes',
       this.#publishing.enqueue(() => this.#finishOthers()),
+    );
+  }
+
+  /** Frees what interrupted restores have received for directories that are gone. */
+  #discardAbandoned(): void {
+    const { metadataStore, background, stopped, isInUse } = this.#parts;
+    const { interrupted } = metadataStore.replicas;
+    if (interrupted.size === 0 || this.#willDiscard) return;
+    this.#willDiscard = true;
+    const discard = async (): Promise<void> => {
+      this.#willDiscard = false;
+      for (const directory of interrupted.keys()) {
+        if (this.#isPaused || stopped()) return;
+        const row = await metadataStore.exclusively(async () => metadataStore.inode(directory));
+        if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory))
+          await discardReceipt(this.#parts, directory, false);
+      }
+    };
+    // The caller may be an effect of a commit, which holds the lock.
+    background.run(
+      'discarding an interrupted restore',
+      Promise.resolve().then(() => this.#publishing.enqueue(discard)),
     );
   }
 
@@ -163,12 +190,12 @@ export class PoolReplicas implements api.ReplicaStore {
   }
 
   all(): Promise<api.Replica[]> {
-    return Promise.all(this.#parts.metadataStore.replicas.all().map((row) => this.#described(row)));
+    return Promise.all(this.#parts.metadataStore.replicas.allStored().map((row) => this.#described(row)));
   }
 
   async at(path: readonly string[]): Promise<api.Replica | undefined> {
     const { metadataStore } = this.#parts;
-    const row = metadataStore.replicas.get((await rowAt(metadataStore, path))?.ino ?? 0);
+    const row = metadataStore.replicas.stored((await rowAt(metadataStore, path))?.ino ?? 0);
     return row && this.#described(row);
   }
 
@@ -182,7 +209,7 @@ export class PoolReplicas implements api.ReplicaStore {
   async #command(path: readonly string[], run: (directory: Ino) => Promise<boolean>): Promise<boolean> {
     const { metadataStore, changes } = this.#parts;
     const directory = (await rowAt(metadataStore, path))?.ino ?? refuse('ENOENT', `${pathText(path)} does not exist`);
-    if (metadataStore.replicas.get(directory) === undefined) return false;
+    if (metadataStore.replicas.stored(directory) === undefined) return false;
     const user = this.#use(directory, path);
     try {
       const result = await run(directory);
@@ -193,12 +220,14 @@ export class PoolReplicas implements api.ReplicaStore {
     }
   }
 
-  async promote(path: readonly string[]): Promise<void> {
+  async promote(path: readonly string[]): Promise<string[]> {
+    let held: string[] = [];
     const parts = this.#parts;
     const { metadataStore, changes } = parts;
     const wasReplica = await this.#command(path, async (directory) => {
       await this.#finishAt(directory);
-      if (metadataStore.replicas.get(directory)?.receipt !== undefined) await discardReceipt(parts, directory, false);
+      if (metadataStore.replicas.stored(directory)?.receipt !== undefined) await discardReceipt(parts, directory, false);
+      if (metadataStore.replicas.get(directory) !== undefined) held = await holdLifecycles(parts, directory);
       await changes.run(async (change) => {
         asReceiver(change);
         putReplica(change, metadataStore, directory, undefined);
@@ -206,13 +235,14 @@ export class PoolReplicas implements api.ReplicaStore {
       return true;
     });
     if (!wasReplica) refuse('EINVAL', `${pathText(path)} is not a replica`, 'Run "ostraka backup list" to see the replicas.');
+    return held;
   }
 
   abort(path: readonly string[]): Promise<boolean> {
     const parts = this.#parts;
     return this.#command(path, (directory) =>
       this.#publishing.enqueue(async () => {
-        const phase = parts.metadataStore.replicas.get(directory)?.receipt?.phase;
+        const phase = parts.metadataStore.replicas.stored(directory)?.receipt?.phase;
         const publication = new Publication(parts, directory);
         if (phase === 'applying') await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
         if (phase !== undefined) await (phase === 'staging' ? discardReceipt(parts, directory, false) : this.#run(publication));

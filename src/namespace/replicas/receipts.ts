@@ -17,6 +17,7 @@ import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { QuotaKeeper } from '../tree/quota-keeper.js';
 import type { Xattrs } from '../tree/xattrs.js';
 import type { WriteBack } from '../write/write-back.js';
 import type { ReadParts } from './extent-reads.js';
@@ -31,6 +32,7 @@ export interface ReceiverParts extends ReadParts {
   readonly activeInodes: ActiveInodes;
   readonly xattrs: Xattrs;
   readonly packer: Packer;
+  readonly quotas: Pick<QuotaKeeper, 'set'>;
   readonly space: Space;
   readonly writer: BlobWriter;
   readonly writeBack: Pick<WriteBack, 'room'>;
@@ -38,6 +40,8 @@ export interface ReceiverParts extends ReadParts {
   readonly windows: BufferPool;
   /** @throws OperatingError ECANCELED once the daemon stops or hands over */
   readonly checkRunning: () => void;
+  /** Returns true while a receiver or a command uses the directory. */
+  readonly isInUse: (directory: Ino) => boolean;
 }
 
 /** Refuses changes that no sender makes. */
@@ -61,7 +65,7 @@ export function putReplica(change: MetadataTransaction, { replicas }: MetadataSt
 
 /** Returns the committed row of a replica that has a receipt. */
 export function receivingAt({ replicas }: MetadataStore, directory: Ino): ReplicaRow & { readonly receipt: Receipt } {
-  const row = must(replicas.get(directory), 'a replica stays while it receives');
+  const row = must(replicas.stored(directory), 'a replica stays while it receives');
   return { ...row, receipt: must(row.receipt, 'a receipt stays while it is used') };
 }
 

@@ -18,7 +18,8 @@ import { discardReceipt } from './discarding.js';
 import { newCursor, Publication } from './publication.js';
 import { asReceiver, changeReceipt, putReplica, type ReceiverParts, receivingAt } from './receipts.js';
 import { newSpoolFile, readRecords, spoolRow, SpoolWriter } from './spool.js';
-import { pathText } from './tree-states.js';
+import { storePlan } from './stored-plan.js';
+import { pathText, rowAt } from './tree-states.js';
 
 /** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
 const ROW_BYTES_PER_RECORD_BYTE = 8;
@@ -79,27 +80,78 @@ function resumes({ metadataStore }: ReceiverParts, { transfer, from, path }: Rec
   return refuse('ESTALE', `the stream resumes a transfer, but ${pathText(path)} ${why}`, 'Send the whole stream.');
 }
 
+/** A commit may have succeeded without becoming durable, and no receiver then exists to make the directory writable again. */
+function interrupting({ metadataStore }: ReceiverParts, directory: () => Ino): (error: unknown) => never {
+  return (error) => {
+    metadataStore.replicas.interrupt(directory());
+    throw error;
+  };
+}
+
+/** The directory of an interrupted restore becomes read-only again, and may have changed until then. */
+async function reopenReceipt({ metadataStore, changes }: ReceiverParts, options: ReceiveOptions, directory: Ino): Promise<Ino> {
+  const promotes = options.promote === true;
+  if (promotes || metadataStore.replicas.interrupted.has(directory))
+    await changes.run(async (change) => {
+      const [top, shown] = [await rowAt(metadataStore, options.path), pathText(options.path)];
+      const row = metadataStore.replicas.stored(directory);
+      if (top?.ino !== directory || row?.receipt === undefined) refuse('EBUSY', `${shown} has just changed`);
+      await checkPlace(metadataStore, shown, top, true);
+      putReplica(change, metadataStore, directory, { ...row, adopted: row.adopted || top.size > 0, receipt: { ...row.receipt, promotes } });
+    });
+  return directory;
+}
+
+/** Takes over what an interrupted restore of the same state has received, if its own directory has got other files since. */
+async function takeSpool(
+  change: MetadataTransaction,
+  parts: ReceiverParts,
+  options: ReceiveOptions,
+  top: InodeRow,
+): Promise<Pick<Receipt, 'records' | 'data' | 'position'> | undefined> {
+  if (options.promote !== true || options.from !== 'any') return undefined;
+  for (const { directory, receipt } of change.replicas.interrupted.values()) {
+    if (receipt === undefined || !resumes(parts, options, receipt) || parts.isInUse(directory)) continue;
+    const { records, data, position } = receipt;
+    const [old, spool] = [await change.inode(directory), await change.inode(data)];
+    if ((old?.size ?? 0) === 0 || spool === undefined || change.quotas.effective(spool.quota) !== change.quotas.effective(top.quota))
+      continue;
+    putReplica(change, parts.metadataStore, directory, undefined);
+    return { records, data, position };
+  }
+  return undefined;
+}
+
 /** Gives the directory a receipt, unless it continues the one that it has. */
 async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined): Promise<Ino> {
   const { metadataStore, changes, writeBack } = parts;
-  const old = found && metadataStore.replicas.get(found.ino)?.receipt;
-  if (resumes(parts, options, old) && found !== undefined) return found.ino;
+  const old = found && metadataStore.replicas.stored(found.ino)?.receipt;
+  if (resumes(parts, options, old) && found !== undefined)
+    return reopenReceipt(parts, options, found.ino).catch(interrupting(parts, () => found.ino));
   if (found !== undefined && old !== undefined) await discardReceipt(parts, found.ino, false);
   await writeBack.room();
-  return changes.first('replicas', async (change) => {
-    const { top, isMade } = await directoryFor(change, parts, options.path);
-    const replica = metadataStore.replicas.get(top.ino);
-    if (replica?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
-      refuse('EBUSY', `${pathText(options.path)} has just changed`);
-    if (replica === undefined && metadataStore.replicas.size >= REPLICAS_MAX)
-      refuse('ENOSPC', `a pool has at most ${REPLICAS_MAX} replicas`);
-    const spool = { records: newSpoolFile(change, top), data: newSpoolFile(change, top) };
-    const start = { position: START, recovery: metadataStore.changesMin, promotes: false, before: 0, madeDirectory: isMade };
-    const receipt = { transfer: options.transfer, phase: 'staging', ...spool, ...start } as const;
-    const adopted = top.size > 0 || options.transfer.base !== undefined;
-    putReplica(change, metadataStore, top.ino, { directory: top.ino, adopted, ...replica, receipt });
-    return top.ino;
-  });
+  let directory = 0;
+  await changes
+    .first('replicas', async (change) => {
+      const { top, isMade } = await directoryFor(change, parts, options.path);
+      const replica = metadataStore.replicas.stored(top.ino);
+      if (replica?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
+        refuse('EBUSY', `${pathText(options.path)} has just changed`);
+      if (replica === undefined && metadataStore.replicas.allStored().length >= REPLICAS_MAX)
+        refuse('ENOSPC', `a pool has at most ${REPLICAS_MAX} replicas`);
+      const spool = (await takeSpool(change, parts, options, top)) ?? {
+        records: newSpoolFile(change, top),
+        data: newSpoolFile(change, top),
+        position: START,
+      };
+      const start = { recovery: metadataStore.changesMin, promotes: options.promote === true, before: 0, madeDirectory: isMade };
+      const receipt = { transfer: options.transfer, phase: 'staging', ...spool, ...start } as const;
+      const adopted = top.size > 0 || options.transfer.base !== undefined;
+      putReplica(change, metadataStore, top.ino, { directory: top.ino, adopted, ...replica, receipt });
+      directory = top.ino;
+    })
+    .catch(interrupting(parts, () => directory));
+  return directory;
 }
 
 export class Receiver implements Incoming<Received> {
@@ -108,6 +160,7 @@ export class Receiver implements Incoming<Received> {
   /** The inodes that the changes so far add, less those that they remove. */
   #inodes = 0;
   #isClosed = false;
+  #restores: Receipt['restores'];
 
   private constructor(
     private readonly parts: ReceiverParts,
@@ -132,7 +185,10 @@ export class Receiver implements Incoming<Received> {
     // The check is repeated at the end, but a refusal should not wait for the whole stream.
     if (found !== undefined && base !== undefined && !discards) await checkUnchanged(parts, shown, found.ino, base);
     const receiver = new Receiver(parts, options, await openReceipt(parts, options, found), host);
-    await receiver.#countSpooled();
+    await receiver.#countSpooled().catch(async (error: unknown) => {
+      await receiver.close();
+      throw error;
+    });
     return receiver;
   }
 
@@ -188,6 +244,9 @@ export class Receiver implements Incoming<Received> {
       .end()
       .then(() => this.#checkInodes())
       .catch(this.#explain);
+    const plan = await this.options.plan?.();
+    if (plan !== undefined) await storePlan(this.parts, receivingAt(this.parts.metadataStore, this.directory).receipt.records, plan);
+    this.#restores = plan && (plan.isCopy ? 'copy' : 'all');
     const publication = Object.assign(new Publication(this.parts, this.directory), { onProgress });
     await this.host.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;
@@ -226,6 +285,7 @@ export class Receiver implements Incoming<Received> {
       keepsBefore,
       reverts: discards ? base?.id : undefined,
       promotes: promote,
+      restores: this.#restores,
       cursor: newCursor(discards || transfer.base === undefined ? 'clear' : 'records'),
     });
   }
@@ -239,6 +299,7 @@ export class Receiver implements Incoming<Received> {
     const receipt = metadataStore.replicas.get(this.directory)?.receipt;
     if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START))
       await discardReceipt(this.parts, this.directory, false).catch(ignoreFailure);
+    metadataStore.replicas.interrupt(this.directory);
     await changes.settled().catch(ignoreFailure);
     this.host.release();
   }

@@ -9,6 +9,7 @@ import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { savedRowRange } from '../../index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { withAclId } from '../api/access-settings.js';
+import { heldText, isLifecycleHeld, LIFECYCLE_SETTING, lifecycleOf, withHeldLifecycle } from '../api/lifecycle.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket } from '../api/object-store.js';
 import { hasRules, withRulesOf } from '../api/outbox.js';
@@ -124,7 +125,11 @@ export class BucketMatcher {
       live = undefined;
     }
     if (saved === undefined) return;
-    await this.#configure(saved, live, source, directory).catch(forPath);
+    const isInForce = live !== undefined && live.settings.get(LIFECYCLE_SETTING) === lifecycleOf(saved.settings);
+    const settings = isInForce ? saved.settings : withHeldLifecycle(saved.settings);
+    await this.#configure({ ...saved, settings }, live, source, directory).catch(forPath);
+    if (isLifecycleHeld(settings) && settings.get(LIFECYCLE_SETTING) !== live?.settings.get(LIFECYCLE_SETTING))
+      run.omit(path, 'bucket-setting', `the ${heldText(saved.name)}`);
     if (live === undefined && hasRules(saved))
       run.omit(path, 'bucket-setting', `the bucket "${saved.name}" is restored without its rules for notifications and replication`);
   }

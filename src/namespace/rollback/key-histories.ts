@@ -1,26 +1,35 @@
 /**
  * Returns the older versions and delete markers of keys to those of the snapshot. The newer ones are deleted before the tree is changed, as
- * S3 would delete them, and the missing ones are put back afterwards. A key with a newer version that is locked stays as it is.
+ * S3 would delete them, and the missing ones are put back afterwards. A key with a newer version that is locked keeps all its versions,
+ * and gets the snapshot's content as a new one, or a delete marker.
  */
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Range } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { changedInode, INODE_HIDDEN, INODE_ORDINARY_PATH, type InodeRow } from '../../index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_HIDDEN,
+  INODE_ORDINARY_PATH,
+  type InodeRow,
+  INODE_APPEND_ONLY,
+  INODE_IMMUTABLE,
+} from '../../index/schema/inode-row.js';
 import { decodeVersion, versionKey, versionRange, type VersionRow } from '../../index/schema/version-rows.js';
-import { checkRemovable, toMs } from '../api/locks.js';
+import { checkRemovable, toMs, LockError, protectionOf } from '../api/locks.js';
 import { isDirectory } from '../api/modes.js';
 import type { Bucket } from '../api/object-store.js';
 import { deleteVersion, markerTime, newestOlder, olderVersion, putVersion } from '../objects/history.js';
 import { findObject } from '../objects/key-lookup.js';
 import { pastPrefix } from '../objects/keys.js';
-import { withBindingRetention } from '../objects/versioning-rules.js';
+import { withBindingRetention, withSoftRetention } from '../objects/versioning-rules.js';
 import type { Path } from '../snapshots/restore-run.js';
 import { RestoredVersions } from '../snapshots/restored-versions.js';
 import type { Source } from '../snapshots/saved-state.js';
 import { allowDespiteLock } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { isOrdinaryPath } from '../tree/private-paths.js';
 import { ALL, type NameSets } from './changed-names.js';
 import type { InodeMatcher } from './inode-matcher.js';
 import type { RollbackRun } from './rollback-run.js';
@@ -38,6 +47,9 @@ export interface Key extends Versioned {
 }
 
 const pathOf = ({ path, key }: Key): Path => [...path, ...key.split('/').filter((name) => name !== '')];
+
+/** A newer bucket would have to be deleted, which its locked versions prevent. */
+const keepsLocked = ({ live, saved, key }: Key): boolean => live.objectLock === true && saved !== undefined && !key.endsWith('/');
 
 export class KeyHistories {
   readonly #restored: RestoredVersions;
@@ -83,7 +95,12 @@ export class KeyHistories {
   /** Deletes the versions that the snapshot lacks. */
   async unwind(bucket: Versioned, prefix: string): Promise<void> {
     for await (const at of this.#keys(bucket, this.run.live, bucket.live, prefix)) {
-      const reason = await this.run.attempt(() => this.#unwind(at));
+      const reason = await this.run.attempt(() =>
+        this.#unwind(at).catch((error: unknown) => {
+          if (!(error instanceof LockError) || !keepsLocked(at)) throw error;
+          this.run.omit(pathOf(at), 'version', `the newer versions stay in the history of the key, because ${error.message}`);
+        }),
+      );
       if (reason !== undefined) this.run.fail(pathOf(at), reason);
     }
   }
@@ -134,18 +151,43 @@ export class KeyHistories {
       deleteVersion(change, newest);
       newest = await newestOlder(change, at.live.directory, at.key);
     }
-    if (newest !== undefined && !(await this.#isSavedRow(at, newest)))
+    if (newest !== undefined && !keepsLocked(at) && !(await this.#isSavedRow(at, newest)))
       refuse('EPERM', 'the key has a newer version that cannot be removed');
   }
 
-  /** Makes a file that loses its name an older version, if it is one in the snapshot. Returns false otherwise. */
+  /** Returns true if the key keeps an older version that the snapshot lacks, so that its current one cannot have the snapshot's id. */
+  async hasNewer(rows: Parameters<typeof newestOlder>[0], at: Key): Promise<boolean> {
+    const newest = keepsLocked(at) ? await newestOlder(rows, at.live.directory, at.key) : undefined;
+    return newest !== undefined && !(await this.#isSavedRow(at, newest));
+  }
+
+  /** Returns a copy that is about to become current, as a new version if it has to be one. */
+  async asCurrent(change: MetadataTransaction, at: Key, copy: InodeRow, now: Time): Promise<InodeRow> {
+    if (!(await this.hasNewer(change, at))) return copy;
+    if ((await findObject(change, at.live.directory, at.key)) !== undefined)
+      refuse('EPERM', 'the key has another file that cannot be removed');
+    return withSoftRetention(changedInode(copy, { version: change.newPublicId() }), at.live, now);
+  }
+
+  /** Makes a file that loses its name an older version, if it is one in the snapshot or the key keeps all. Returns false otherwise. */
   async keep(change: MetadataTransaction, at: Key, row: InodeRow, ctime: Time): Promise<boolean> {
     const saved = await this.#savedRow(at, row.version);
-    if (saved === undefined || saved.ino === 0 || (row.version === 0 && saved.ino !== row.ino)) return false;
-    const { flags } = await this.run.source(saved.ino);
+    const isSaved = saved !== undefined && saved.ino !== 0 && (row.version !== 0 || saved.ino === row.ino);
+    if (!isSaved) {
+      if (!keepsLocked(at) || (row.flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0) return false;
+      const protection = protectionOf(withBindingRetention(row), toMs(ctime));
+      if (protection === undefined && !(await this.hasNewer(change, at))) return false;
+      // `unwind` has reported the keys that have older versions.
+      if ((await newestOlder(change, at.live.directory, at.key)) === undefined)
+        change.onCommit(() => this.run.omit(pathOf(at), 'version', `the file stays as an older version, because it ${protection ?? ''}`));
+    }
+    const isOrdinary = isSaved
+      ? ((await this.run.source(saved.ino)).flags & INODE_ORDINARY_PATH) !== 0
+      : await isOrdinaryPath(change, row.parent, at.live.directory);
+    const order = isSaved ? saved.order : row.version || change.newPublicId();
     allowDespiteLock(change, row.ino, 'versioning');
-    change.putInode(changedInode(row, { cookie: 0, flags: row.flags | INODE_HIDDEN | (flags & INODE_ORDINARY_PATH), ctime }));
-    putVersion(change, { ...saved, bucket: at.live.directory, ino: row.ino });
+    change.putInode(changedInode(row, { cookie: 0, flags: row.flags | INODE_HIDDEN | (isOrdinary ? INODE_ORDINARY_PATH : 0), ctime }));
+    putVersion(change, { bucket: at.live.directory, key: at.key, version: row.version, order, ino: row.ino, deleted: undefined });
     change.onCommit(() => this.run.parts.activeInodes.get(row.ino)?.endVersion());
     return true;
   }

@@ -7,7 +7,7 @@
  */
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
-import { hasName, type InodeRow } from '../../index/schema/inode-row.js';
+import { hasName, type InodeRow, changedInode } from '../../index/schema/inode-row.js';
 import { hasLock } from '../api/locks.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
@@ -224,13 +224,24 @@ export class TreeMatcher {
   async #file(source: InodeRow, place: Place, row: InodeRow | undefined): Promise<void> {
     const { run } = this;
     const { inodes } = this.matchers;
-    const isInPlace = row !== undefined && (await this.#standsFor(source, row, place));
+    const isInPlace = row !== undefined && (await this.#standsFor(await this.#wanted(source, place), row, place));
     if (!isInPlace) await this.#clear(place, row);
     const ino = isInPlace ? row.ino : await this.#bringBack(source, place);
-    if ((await inodes.setAttributes(source, ino, place.path, place)) && isInPlace) run.counts.restored++;
+    const wanted = await this.#wanted(source, place);
+    const versions = wanted === source ? place.versions : 'none';
+    if ((await inodes.setAttributes(source, ino, place.path, { ...place, versions })) && isInPlace) run.counts.restored++;
+    // The snapshot's lock belongs to the snapshot's version.
+    if (wanted !== source) return;
     // A locked file takes no further names.
     if (source.links > 1 && hasLock(source) && this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
     else await inodes.setLock(source, ino, place.path);
+  }
+
+  /** Returns the source, with the id of the present file if the key keeps newer versions. */
+  async #wanted(source: InodeRow, place: Place): Promise<InodeRow> {
+    const key = keyOf(place, source);
+    const row = key !== undefined && (await this.matchers.histories.hasNewer(this.run.live, key)) ? await this.#row(place) : undefined;
+    return row === undefined || row.version === source.version ? source : changedInode(source, { version: row.version });
   }
 
   async #standsFor(source: InodeRow, row: InodeRow, { versions }: Place): Promise<boolean> {

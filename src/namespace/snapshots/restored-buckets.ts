@@ -15,6 +15,7 @@ import type { InodeRow } from '../../index/schema/inode-row.js';
 import { savedRowRange } from '../../index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { ACCESS_SETTINGS } from '../api/access-settings.js';
+import { heldText, isLifecycleHeld, withHeldLifecycle } from '../api/lifecycle.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket } from '../api/object-store.js';
 import { hasRules, withRulesOf } from '../api/outbox.js';
@@ -41,6 +42,15 @@ function denials(policy: string): string | undefined {
   const Statement = all.filter(({ Effect }) => Effect === 'Deny');
   if (Statement.length === all.length) return policy;
   return Statement.length === 0 ? undefined : JSON.stringify({ ...output, Statement });
+}
+
+/** Removes what a bucket's policy and ACL allow, and returns the names of what it has removed. */
+export function removeGrants(settings: Map<string, string>): string[] {
+  const policy = settings.get(ACCESS_SETTINGS.policy);
+  const kept = policy === undefined ? undefined : denials(policy);
+  if (kept === undefined) settings.delete(ACCESS_SETTINGS.policy);
+  else settings.set(ACCESS_SETTINGS.policy, kept);
+  return [...(kept === policy ? [] : ['the Allow statements of its policy']), ...(settings.delete(ACCESS_SETTINGS.acl) ? ['its ACL'] : [])];
 }
 
 /** Returns the names of the settings in which two buckets differ. */
@@ -116,16 +126,10 @@ export class RestoredBuckets {
   async #create(saved: Bucket, row: InodeRow, path: Path): Promise<Bucket> {
     const { run } = this;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
-    const settings = withRulesOf(undefined, saved.settings);
+    const settings = withHeldLifecycle(withRulesOf(undefined, saved.settings));
     const leftOut = hasRules(saved) ? ['its rules for notifications and replication'] : [];
-    const policy = settings.get(ACCESS_SETTINGS.policy);
-    if (run.options.oldPermissions !== true) {
-      const kept = policy === undefined ? undefined : denials(policy);
-      if (kept === undefined) settings.delete(ACCESS_SETTINGS.policy);
-      else settings.set(ACCESS_SETTINGS.policy, kept);
-      if (kept !== policy) leftOut.push('the Allow statements of its policy, which may have been withdrawn since');
-      if (settings.delete(ACCESS_SETTINGS.acl)) leftOut.push('its ACL, which may have been withdrawn since');
-    }
+    if (run.options.oldPermissions !== true)
+      leftOut.push(...removeGrants(settings).map((what) => `${what}, which may have been withdrawn since`));
     settings.delete(ACCESS_SETTINGS.aclId);
     if (settings.delete(ACCESS_SETTINGS.objectAcls)) leftOut.push('the ACLs of its objects, which ended with the deleted bucket');
     const owner = (await this.#wasDeleted(saved.owner)) ? '' : saved.owner;
@@ -142,6 +146,7 @@ export class RestoredBuckets {
       settings,
       versioning,
     });
+    if (isLifecycleHeld(settings)) run.omit(path, 'bucket-setting', `the ${heldText(name)}`);
     for (const what of leftOut) run.omit(path, 'bucket-setting', `the bucket "${name}" is restored without ${what}`);
     return bucket;
   }

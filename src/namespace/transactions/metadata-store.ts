@@ -163,7 +163,7 @@ export class MetadataStore {
   }
 
   get hasReadOnlyTrees(): boolean {
-    return this.replicas.size + this.splitBuckets.size > 0;
+    return this.replicas.size + this.replicas.interrupted.size + this.splitBuckets.size > 0;
   }
 
   /** Returns true for the directory of a replica or of a split bucket. */

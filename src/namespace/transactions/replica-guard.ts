@@ -26,6 +26,8 @@ type Trees = ReadOnlyTrees<unknown>;
 
 /** @throws ReplicaError */
 export function guardReplicas(change: MetadataTransaction, committed: ReplicaRows & { readonly splitBuckets: Trees }): Awaitable<void> {
+  for (const [ino, row] of change.replicas.interrupted.size === 0 ? [] : change.inodes)
+    if ((row?.links ?? 0) === 0 && change.replicas.interrupted.has(ino)) change.onCommit(() => change.replicas.onAbandoned?.());
   if (isExempt(change, 'replica') || isExempt(change, 'layout') || isExempt(change, 'repair')) return;
   const sets = isExempt(change, 'own-key') ? [change.replicas] : [change.replicas, committed.splitBuckets];
   return each(sets, (trees) => (trees.size === 0 ? undefined : guard(change, committed, trees)));

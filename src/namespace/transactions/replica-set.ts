@@ -27,6 +27,9 @@ export const SPOOL_SESSION = 0;
 /** Returns true while the live rows of a replica are a mixture of two states. Readers must then see the snapshot `receipt.before`. */
 export const isChanging = (row: ReplicaRow | undefined): boolean => row?.receipt?.phase === 'applying' || row?.receipt?.phase === 'undoing';
 
+export const isStagedRestore = ({ holds, receipt }: ReplicaRow): boolean =>
+  holds === undefined && receipt?.phase === 'staging' && receipt.promotes;
+
 /** A set of directories whose trees `replica-guard.ts` keeps from changing. */
 export abstract class ReadOnlyTrees<Row> {
   readonly #rows = new Map<number, Row>();
@@ -94,8 +97,30 @@ export class ReplicaSet extends ReadOnlyTrees<ReplicaRow> {
   /** Is called when a replica has begun or ended. */
   onChange: (() => void) | undefined;
 
+  /** The restores that wait to be repeated. Their directories are ordinary ones meanwhile, so `get` and `all` leave them out. */
+  readonly interrupted = new Map<number, ReplicaRow>();
+  /** Is called when the directory of one of them was removed. */
+  onAbandoned: (() => void) | undefined;
+
   refusal(): ReplicaError {
     return new ReplicaError();
+  }
+
+  /** Like `get`, but it also finds an interrupted restore. */
+  stored(directory: number): ReplicaRow | undefined {
+    return this.get(directory) ?? this.interrupted.get(directory);
+  }
+
+  allStored(): ReplicaRow[] {
+    return [...this.all(), ...this.interrupted.values()];
+  }
+
+  /** Makes a directory writable if a restore has only staged changes for it. This writes nothing, so it cannot fail. `set` undoes it. */
+  interrupt(directory: number): void {
+    const row = this.get(directory);
+    if (row === undefined || !isStagedRestore(row)) return;
+    this.set(directory, undefined);
+    this.interrupted.set(directory, row);
   }
 
   /** Reads the rows, and returns a description of the damage if one cannot be read. */
@@ -106,6 +131,7 @@ export class ReplicaSet extends ReadOnlyTrees<ReplicaRow> {
         try {
           const replica = decodeReplica(row);
           this.set(replica.directory, replica);
+          this.interrupt(replica.directory);
         } catch (error) {
           if (!(error instanceof DecodeError)) throw error;
           damage = `the row of a replica cannot be read: ${error.message}`;
@@ -115,6 +141,7 @@ export class ReplicaSet extends ReadOnlyTrees<ReplicaRow> {
 
   override set(directory: number, row: ReplicaRow | undefined): void {
     const was = this.get(directory);
+    this.interrupted.delete(directory);
     if (isChanging(was) !== isChanging(row)) this.transitions++;
     super.set(directory, row);
     if (isChanging(row)) this.changing = row;
@@ -123,6 +150,6 @@ export class ReplicaSet extends ReadOnlyTrees<ReplicaRow> {
   }
 
   isSpool(ino: number): boolean {
-    return this.all().some(({ receipt }) => receipt?.records === ino || receipt?.data === ino);
+    return this.allStored().some(({ receipt }) => receipt?.records === ino || receipt?.data === ino);
   }
 }

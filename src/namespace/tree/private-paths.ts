@@ -20,8 +20,11 @@ export async function xattrOf(from: Rows, { ino, flags }: InodeRow, name: string
 
 /** Returns true if every user may list and enter the directory. */
 export async function admitsEveryone(from: Rows, row: InodeRow): Promise<boolean> {
-  return (row.mode & 0o055) === 0o055 && (await xattrOf(from, row, ACCESS_ACL)) === undefined;
+  return isOpenMode(row.mode) && (await xattrOf(from, row, ACCESS_ACL)) === undefined;
 }
+
+/** Returns true if a directory with this mode admits everyone, unless it has an ACL. */
+export const isOpenMode = (mode: number): boolean => (mode & 0o055) === 0o055;
 
 /** Returns true if only root and this user may enter the directory. */
 export function admitsOnly({ mode, uid }: InodeRow, user: number): boolean {

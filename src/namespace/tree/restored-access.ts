@@ -46,6 +46,8 @@ export interface Limits {
   readonly isExposed: boolean;
   /** True for a version that stays the same one, so that S3 grants access by its ACL already. */
   readonly keepsS3Acl?: boolean;
+  /** True if `present` is the file itself, although the source has another inode number. */
+  readonly isOriginal?: boolean;
 }
 
 async function accessOf(from: Pick<IndexStore, 'get'>, row: InodeRow): Promise<Access> {
@@ -121,7 +123,7 @@ export async function restoreAccess(
     let keepsS3Acl = limits.present.length > 0;
     for (const each of limits.present) {
       const present = await accessOf(change, each);
-      limit(access, present, isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0));
+      limit(access, present, limits.isOriginal === true || isSameFile(source, each) || (isDirectory(each.mode) && each.size > 0));
       keepsS3Acl &&= isEqual(old.xattrs.get(S3_ACL_XATTR), present.xattrs.get(S3_ACL_XATTR));
     }
     if (!keepsS3Acl && limits.keepsS3Acl !== true) access.xattrs.set(S3_ACL_XATTR, undefined);

@@ -12,6 +12,7 @@ import { rowAt } from '../../namespace/replicas/tree-states.js';
 import { pump } from '../../replication/pump.js';
 import { isSshAddress } from '../../replication/ssh/address.js';
 import { timeName } from '../jobs/snapshot-schedule.js';
+import { definitionsFor } from './carried-definitions.js';
 import { damageRemedy, damageText } from './damage-text.js';
 import type { Backup, Definitions } from './definitions.js';
 import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
@@ -191,6 +192,7 @@ export class BackupRun {
     const delivery: Delivery = {
       ...{ transfer, force: work.force, isReturn, expiresOthers: backup.expiresOthers },
       accounts: backup.accounts ? await this.#accounts() : undefined,
+      definitions: await definitionsFor(site, backup, snapshot, this.#notes),
       keep: site.pool.undecided || isPresent(snapshot) ? undefined : backup.keep,
     };
     const sentBefore = target.sentBytes;

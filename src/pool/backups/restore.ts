@@ -1,17 +1,14 @@
 /** Restores a point in time of a target into a directory, which is writable afterwards. An interrupted restore continues when it is repeated. */
-import { isErrno, refuse } from '../../base/errors.js';
+import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { Transfer } from '../../index/schema/replica-rows.js';
 import { pump } from '../../replication/pump.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
+import { RestorePlanner, type PlanOptions } from './restore-planner.js';
 import { incompleteOf, type ReceiveResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Target } from './target.js';
 
-export interface RestoreOptions extends PointChoice {
-  readonly into: readonly string[];
-  /** A directory or a file within the point's tree. */
-  readonly path: readonly string[];
-  readonly accounts: boolean;
-}
+export type RestoreOptions = PointChoice & PlanOptions;
 
 export async function restore(site: Site, target: Target, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
   const into = stored(options.into);
@@ -23,33 +20,46 @@ export async function restore(site: Site, target: Target, options: RestoreOption
   const download = await target.download(point, options.path, options.accounts);
   const { transfer } = download.outgoing;
   if (transfer.base !== undefined) refuse('EPROTO', 'the target offers only changes, and not the whole tree');
+  const planner = await RestorePlanner.open(site, download, options);
   const incoming = await site.replicas
-    .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true })
-    .catch(async (thrown: unknown) => {
-      if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
-      const isDone = (await site.states(options.into)).some(({ state }) => state.id === transfer.target.id);
-      const why = isDone ? ', because an earlier restore of this point is complete' : '';
-      return refuse(
-        'ENOTEMPTY',
-        `${shown(options.into)} is not empty${why}`,
-        'Restore into a new directory, and move the files from there.',
-      );
-    });
-  let accountNotes: string[] = [];
-  // After a crash the pool completes a publication by itself, and the command cannot be repeated. The accounts therefore come first.
-  const finish: typeof incoming.finish = async (onProgress) => {
-    accountNotes = await site.importAccounts(transfer.source, await download.accounts(), options.accounts);
-    return incoming.finish(onProgress);
-  };
-  const withAccounts = { position: incoming.position, add: incoming.add.bind(incoming), finish, close: () => incoming.close() };
-  const { snapshot, notes } = await pump(download.outgoing, withAccounts, 'receiving', work);
-  const lacks = incompleteOf(options.into, [download.outgoing.missing, await site.replicas.givenUp(into)], download.damaged);
+    .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
+    .catch((thrown: unknown) => explainRefusal(site, options.into, transfer, thrown));
+  const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
+    explainFailure(site, options.into, thrown),
+  );
   return {
-    ...lacks,
+    ...incompleteOf(options.into, [download.outgoing.missing, await site.replicas.givenUp(into)], download.damaged),
     into: shown(options.into),
-    snapshot: snapshot.name,
+    snapshot: planner.isCopy ? '' : snapshot.name,
     state_at: point.at,
     is_full: true,
-    notes: [...notes, ...accountNotes],
+    notes: [...notes, ...planner.notes],
   };
+}
+
+const abortHint = (into: readonly string[]): string =>
+  `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
+
+async function isInterrupted(site: Site, into: readonly string[]): Promise<boolean> {
+  return (await site.replicas.at(stored(into)).catch(ignoreFailure))?.receipt?.phase === 'staging';
+}
+
+async function explainRefusal(site: Site, into: readonly string[], transfer: Transfer, thrown: unknown): Promise<never> {
+  if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
+  if (await isInterrupted(site, into))
+    refuse(
+      'ENOTEMPTY',
+      `${shown(into)} has got other files since its restore was interrupted`,
+      `To continue, move them away, or repeat the command with another --into and with --exact if you need that. ${abortHint(into)}`,
+    );
+  const isDone = (await site.states(into)).some(({ state }) => state.id === transfer.target.id);
+  const why = isDone ? ', because an earlier restore of this point is complete' : '';
+  const perhaps = isDone ? '' : ' If a restore was interrupted while its files were published, the pool has completed it.';
+  return refuse('ENOTEMPTY', `${shown(into)} is not empty${why}`, `Restore into a new directory, and move the files from there.${perhaps}`);
+}
+
+async function explainFailure(site: Site, into: readonly string[], thrown: unknown): Promise<never> {
+  const { code, message, hint = '', disk, path } = asOperatingError(thrown);
+  if (!(await isInterrupted(site, into))) throw thrown;
+  throw new OperatingError(code, message, { hint: `${hint} Repeat the command to continue. ${abortHint(into)}`.trim(), disk, path });
 }

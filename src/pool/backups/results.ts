@@ -42,7 +42,7 @@ export type SendResult = Infer<typeof sendResultSchema>;
 
 export const receiveResultSchema = v.object({
   into: text,
-  snapshot: about('The snapshot of this pool that holds the new state.', text),
+  snapshot: about('The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy.', text),
   state_at: about("The time of the sender's snapshot.", count),
   is_full: flag,
   incomplete,

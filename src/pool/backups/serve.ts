@@ -10,12 +10,14 @@ import { plural } from '../../base/plural.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
 import type { KeptState, Outgoing, PoolOutgoing } from '../../namespace/api/replicas.js';
 import { isSamePosition, START } from '../../namespace/api/tree-changes.js';
+import { barriersAbove } from '../../namespace/replicas/tree-settings.js';
 import type { BytePipe } from '../../replication/byte-pipe.js';
 import { readChanges } from '../../replication/pump.js';
 import { Channel, connectionLost, unexpected } from '../../replication/ssh/channel.js';
 import * as protocol from '../../replication/ssh/protocol.js';
 import { StreamReader } from '../../replication/stream/stream-format.js';
 import type { Schedule } from '../jobs/snapshot-schedule.js';
+import { exportDefinitions, keepDefinitions, keptDefinitions, stateAt } from './carried-definitions.js';
 import type { ServeResult } from './results.js';
 import { expiredPoints, parseKeep } from './retention.js';
 import { shown, type Site, stored, type Work } from './site.js';
@@ -111,7 +113,7 @@ export class ServedSession {
       if (request.accounts) this.#refuseIfConfined("read this pool's accounts");
       const outgoing = await this.#outgoing(path, request.state, request.path);
       this.#opened = { outgoing, accounts: request.accounts ? await this.site.exportAccounts() : undefined };
-      return this.#answer({ transfer: outgoing.transfer });
+      return this.#answer({ transfer: outgoing.transfer, ...(await this.#surroundings(path, request)) });
     }
     this.#result.downloads++;
     await writeStream({ ...(this.#opened ?? unexpected()), from: request.from }, (pieces) => this.#channel.sendData(pieces), this.work);
@@ -174,6 +176,8 @@ export class ServedSession {
     const notes = [...received.notes];
     if (reader.accounts !== undefined)
       notes.push(...(await site.importAccounts(transfer.source, reader.accounts, options.accounts || !isConfined)));
+    if (request.definitions !== undefined)
+      notes.push(...(await keepDefinitions(site, received.snapshot, path, request.definitions, options.accounts || !isConfined)));
     if (request.keep !== undefined && (isConfined || options.keep !== undefined))
       notes.push('The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.');
     expired += await this.#expire(path, keep);
@@ -209,10 +213,24 @@ export class ServedSession {
     return count;
   }
 
+  async #state(path: readonly string[], id: Uuid): Promise<KeptState> {
+    return (await this.site.states(path)).findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');
+  }
+
+  /** Returns what a restore must know apart from the tree. A confined source learns none of this pool's own definitions. */
+  async #surroundings(path: readonly string[], request: RequestOf<'open'>): Promise<Omit<protocol.Opened, 'transfer'>> {
+    const { site, options } = this;
+    const { snapshot, isReceived } = await this.#state(path, request.state);
+    const read = isReceived ? keptDefinitions : options.confinedTo === undefined ? exportDefinitions : undefined;
+    return {
+      definitions: await read?.(site, snapshot, path, request.accounts).catch(ignoreFailure),
+      barriers: await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length),
+    };
+  }
+
   async #outgoing(path: readonly string[], id: Uuid, within: readonly string[]): Promise<PoolOutgoing> {
     const { site } = this;
-    const { snapshot } =
-      (await site.states(path)).findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');
+    const { snapshot } = await this.#state(path, id);
     return site.replicas.outgoing({ pool: site.id, snapshot, path: stored([...path, ...within]) });
   }
 

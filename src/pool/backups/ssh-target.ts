@@ -1,4 +1,5 @@
 /** A directory in another machine's pool as the target of a backup. That machine applies `--keep` itself, by its own clock. */
+import { Buffer } from 'node:buffer';
 import { refuse } from '../../base/errors.js';
 import type { FileRange, MissingFile } from '../../namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
@@ -57,8 +58,11 @@ export class SshTarget implements Target {
     return { base: base && ours.get(base.id), interrupted };
   }
 
-  incoming({ transfer, accounts, isReturn, force, keep }: Delivery): Promise<Incoming<Delivered>> {
-    return this.#session.incoming({ transfer, adopt: isReturn, force, keep: keep && formatKeep(keep) }, accounts);
+  incoming({ transfer, accounts, definitions, isReturn, force, keep }: Delivery): Promise<Incoming<Delivered>> {
+    return this.#session.incoming(
+      { transfer, adopt: isReturn, force, keep: keep && formatKeep(keep), definitions: definitions?.toString() },
+      accounts,
+    );
   }
 
   async expire(): Promise<Delivered> {
@@ -67,7 +71,8 @@ export class SshTarget implements Target {
 
   async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     const outgoing = await this.#session.outgoing(isUuid(state) ? state : refuse('EINVAL', 'no such point'), path, withAccounts);
-    return { outgoing, accounts: async () => outgoing.accounts };
+    const definitions = outgoing.definitions === undefined ? undefined : Buffer.from(outgoing.definitions);
+    return { outgoing, accounts: async () => outgoing.accounts, definitions, barriers: outgoing.barriers };
   }
 
   async readFile({ state }: PointReport, file: MissingFile): Promise<FileRange | undefined> {

@@ -101,7 +101,8 @@ export class StoreTarget implements Target {
       };
     const accounts = withAccounts ? await this.store.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
     const definitions = await this.store.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
-    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions, damaged };
+    const barriers = await this.store.barriers(found, stored(path));
+    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions, damaged, barriers };
   }
 
   readFile({ point }: PointReport, file: MissingFile): Promise<FileRange | undefined> {

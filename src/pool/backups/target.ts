@@ -4,6 +4,7 @@ import type { Random } from '../../base/async/clock.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../namespace/api/missing-files.js';
 import type { Incoming, KeptState, Outgoing, ReadRange } from '../../namespace/api/replicas.js';
+import type { Barriers } from '../../namespace/api/restore-plan.js';
 import type { Checked, CheckOptions, Findings } from '../../replication/store/api.js';
 import type { Schedule } from '../jobs/snapshot-schedule.js';
 import type { BackupReport } from './backup-report.js';
@@ -68,6 +69,8 @@ export interface Download {
   readonly definitions?: Buffer | undefined;
   /** Names those of the two that the point has, but that cannot be read. */
   readonly damaged?: readonly string[];
+  /** Those from the top of the point down to the path, unless they are not known. */
+  readonly barriers?: Barriers | undefined;
 }
 
 /** Calls must not overlap. */

@@ -4,6 +4,7 @@ import { configurationOf, parseConfiguration, validConfiguration, type Configura
 import { passStep, START, type Action, type Cursor, type Pass } from '../../frontend/s3/lifecycle/pass.js';
 import { uploadIdText } from '../../frontend/s3/operations/uploads.js';
 import { shownVersion } from '../../frontend/s3/versions/naming.js';
+import { isLifecycleHeld } from '../../namespace/api/lifecycle.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
 import type { LifecycleAction, LifecycleStep } from './lifecycle-report.js';
 
@@ -52,7 +53,9 @@ export async function applyRules(
   { nowMs, uploadExpiryDays, dryRun }: Pick<Pass, 'nowMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
   cursor: Cursor = START,
 ): Promise<LifecycleStep> {
-  const rules = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
+  const given = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
+  // A dry run shows the operator what a confirmation would do.
+  const rules = dryRun === undefined && isLifecycleHeld(bucket.settings) ? undefined : given;
   if (rules === undefined && uploadExpiryDays === 0) return { actions: [], examined: 0, done: true };
   const pass = { store, bucket, configuration: rules ?? { Rules: [] }, uploadExpiryDays, nowMs, dryRun: dryRun !== undefined };
   const { actions, examined, next } = await passStep(pass, cursor);

@@ -9,7 +9,7 @@ import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
-import { LIFECYCLE_SETTING } from '../../frontend/s3/api/lifecycle.js';
+import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld, lifecycleOf } from '../../namespace/api/lifecycle.js';
 import type { Activity } from '../../namespace/api/activity.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
@@ -197,11 +197,23 @@ export class LifecycleService {
     return this.#lock.enqueue(async () => {
       const bucket = bucketNamed(store, name);
       const configuration = change ? changedConfiguration(store, bucket, change) : storedConfiguration(bucket);
-      if (change) await store.buckets.configure(bucket, LIFECYCLE_SETTING, configuration && JSON.stringify(configuration));
+      if (change)
+        await store.buckets.configure(bucket, LIFECYCLE_SETTING, configuration && changedLifecycle(bucket.settings, configuration));
       const { totals, endedMs } = this.#lastPasses.get(bucket.name) ?? {};
       const last = totals && endedMs !== undefined ? { ...totals, ended_at: Math.floor(endedMs / 1000) } : null;
-      return { bucket: bucket.name, rules: configuration?.Rules ?? [], last_pass: last };
+      const held = configuration !== undefined && isLifecycleHeld(bucket.settings);
+      return { bucket: bucket.name, rules: configuration?.Rules ?? [], ...(held && { held }), last_pass: last };
     });
+  }
+
+  /** Ends the hold on the rules of a bucket, if there is one. */
+  async confirm(name: string): Promise<LifecycleReport> {
+    const { store } = this.#options;
+    await this.#lock.enqueue(async () => {
+      const bucket = bucketNamed(store, name);
+      if (isLifecycleHeld(bucket.settings)) await store.buckets.configure(bucket, LIFECYCLE_SETTING, lifecycleOf(bucket.settings));
+    });
+    return this.rules(name);
   }
 }
 

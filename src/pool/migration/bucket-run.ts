@@ -5,7 +5,7 @@
 import type { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import { storedBlocks } from '../../frontend/s3/access/bucket-rules.js';
-import { LIFECYCLE_SETTING } from '../../frontend/s3/api/lifecycle.js';
+import { LIFECYCLE_SETTING } from '../../namespace/api/lifecycle.js';
 import type { Hasher } from '../../frontend/s3/hashing/hasher.js';
 import { ObjectError, type Bucket, type ObjectStore, type Owner } from '../../namespace/api/object-store.js';
 import type { ImportedVersions } from '../../namespace/imports/imported-versions.js';

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { PUBLIC_BLOCKS } from '../../frontend/s3/access/bucket-rules.js';
-import { LIFECYCLE_SETTING } from '../../frontend/s3/api/lifecycle.js';
+import { LIFECYCLE_SETTING } from '../../namespace/api/lifecycle.js';
 import { storedCors } from '../../frontend/s3/cors/configuration.js';
 import { CORS_SETTING } from '../../frontend/s3/cors/rules.js';
 import { validConfiguration } from '../../frontend/s3/lifecycle/configuration.js';

@@ -19,7 +19,7 @@ export const accessFields = {
   jetstream: about('A NATS stream must confirm each message.', v.optional(flag)),
   credentials: about("The keys for an S3 server. Without them, the daemon uses AWS's credentials file.", v.optional(credentialsSchema)),
 };
-export const accessSchema = v.object(accessFields);
+const accessSchema = v.object(accessFields);
 export type Access = Infer<typeof accessSchema>;
 
 const OPTIONS = { webhook: ['token', 'ca', 'batch'], nats: ['token', 'ca', 'subject', 'jetstream'], s3: ['credentials'] };
@@ -68,4 +68,10 @@ export function describeAccess(access: Access): Pick<TargetRow, 'kind' | 'addres
   if (ca !== undefined && protocol === 'http:') refuse('EINVAL', 'a certificate authority needs an https:// URL');
   if (token !== undefined && !/^[\x20-\x7e]+$/.test(token)) refuse('EINVAL', 'the token of a webhook must be one line of ASCII');
   return { kind, address: pathname + search === '/' ? origin : `${origin}/…` };
+}
+
+/** @throws OperatingError EIO */
+export function parseAccess(json: string): Access {
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), accessSchema), json);
+  return parsed.success ? parsed.output : refuse('EIO', 'the definition of the target cannot be read');
 }

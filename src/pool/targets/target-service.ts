@@ -1,10 +1,8 @@
 /** Keeps the targets of a pool, and runs a delivery for each. The code of a kind of target is loaded when it is first used. */
-import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { readAuthorities } from '../../base/crypto/authorities.js';
 import { randomIdText } from '../../base/data/ids.js';
-import { text } from '../../base/data/schemas.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { isSameStore, parseStoreAddress } from '../../disk/s3/address.js';
@@ -12,7 +10,7 @@ import { toMs } from '../../namespace/api/locks.js';
 import { arnOf, rulesOf, type TargetRow } from '../../namespace/api/outbox.js';
 import { noSuchTarget, type TargetQueues } from '../../namespace/outbox/target-queues.js';
 import type { Pool } from '../pool.js';
-import { type Access, accessSchema, checkTargetName, describeAccess } from './access.js';
+import { type Access, checkTargetName, describeAccess, parseAccess } from './access.js';
 import { Delivery } from './delivery.js';
 import { PARALLEL } from './limits.js';
 import { scanStep } from './scan.js';
@@ -218,8 +216,7 @@ export class TargetService {
   async #connect(target: TargetRow): Promise<Sender> {
     const { pool, clock, log, region, connect } = this.#options;
     if (connect !== undefined) return connect(target);
-    const parsed = v.safeParse(v.pipe(text, v.parseJson(), accessSchema), pool.secrets.open(target.access));
-    const access = parsed.success ? parsed.output : refuse('EIO', 'the definition of the target cannot be read');
+    const access = parseAccess(pool.secrets.open(target.access));
     const path = access.kind === 's3' ? parseStoreAddress(target.address).ca : access.ca;
     const ca = path === undefined ? undefined : await readAuthorities(path);
     if (access.kind === 'webhook') return new (await import('./webhook.js')).WebhookSender(access, ca, clock, region);

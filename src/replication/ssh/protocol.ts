@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { decimal, flag, type Infer, integer, text, uuid } from '../../base/data/schemas.js';
 import { positionSchema, transferSchema, treeStateSchema } from '../../index/schema/replica-rows.js';
 import { missingFileSchema, missingFilesSchema } from '../../namespace/api/missing-files.js';
+import { barriersSchema } from '../../namespace/api/restore-plan.js';
 
 export const PROTOCOL_VERSION = 1;
 
@@ -17,7 +18,14 @@ const whole = integer(0);
 
 export const requestSchema = v.variant('kind', [
   v.object({ kind: v.literal('hello'), version: whole, pool: words, path }),
-  v.object({ kind: v.literal('receive'), transfer: transferSchema, adopt: flag, force: flag, keep: v.optional(words) }),
+  v.object({
+    kind: v.literal('receive'),
+    transfer: transferSchema,
+    adopt: flag,
+    force: flag,
+    keep: v.optional(words),
+    definitions: v.optional(text),
+  }),
   v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag }),
   v.object({ kind: v.literal('send'), from: positionSchema }),
   v.object({ kind: v.literal('check'), state: uuid }),
@@ -52,7 +60,9 @@ export const readySchema = v.object({ position: positionSchema });
 const missing = v.optional(missingFilesSchema);
 export const publishedSchema = v.object({ expired: whole, notes: sentences, missing });
 export type Published = Infer<typeof publishedSchema>;
-export const openedSchema = v.object({ transfer: transferSchema });
+/** An earlier release answers with the transfer alone. */
+export const openedSchema = v.object({ transfer: transferSchema, definitions: v.optional(text), barriers: v.optional(barriersSchema) });
+export type Opened = Infer<typeof openedSchema>;
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });
 export type StateChecked = Infer<typeof checkedSchema>;
 

@@ -76,12 +76,17 @@ export class Session {
   }
 
   /** The result's `accounts` is set once its changes have ended. It cannot be measured, but `onProgress` is called. */
-  async outgoing(state: Uuid, path: readonly string[], accounts: boolean): Promise<Outgoing & { readonly accounts: Buffer | undefined }> {
-    const { transfer } = await this.#ask({ kind: 'open', state, path, accounts }, protocol.openedSchema);
+  async outgoing(
+    state: Uuid,
+    path: readonly string[],
+    accounts: boolean,
+  ): Promise<Outgoing & protocol.Opened & { readonly accounts: Buffer | undefined }> {
+    const { transfer, ...more } = await this.#ask({ kind: 'open', state, path, accounts }, protocol.openedSchema);
     const reader = new StreamReader({ next: async () => ({ value: await this.#download() }) });
     const start = (from: Position): Promise<void> => this.#channel.send({ kind: 'send', from });
     return {
       transfer,
+      ...more,
       get accounts() {
         return reader.accounts;
       },

@@ -15,6 +15,7 @@ import type { Risk } from '../../disk/s3/versioned-client.js';
 import type { Transfer, TreeState } from '../../index/schema/replica-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../namespace/api/missing-files.js';
 import type { Incoming, Outgoing, ReadRange } from '../../namespace/api/replicas.js';
+import type { Barriers } from '../../namespace/api/restore-plan.js';
 import type { ObjectOptions } from './packs/objects.js';
 
 /** The only object that is not sealed. It holds no secret. A store without slots is not encrypted. */
@@ -165,6 +166,8 @@ export interface BackupStore {
   readFile(point: number, file: MissingFile): Promise<FileRange | undefined>;
   accounts(point: Point): Promise<Buffer | undefined>;
   definitions(point: Point): Promise<Buffer | undefined>;
+  /** Returns those above a path in the point, or undefined if they cannot be read. */
+  barriers(point: Point, path: readonly string[]): Promise<Barriers | undefined>;
   /**
    * Removes the points, and frees space once enough has gathered to be worth reading the trees. Call it after every transfer, also with no
    * points. With `isThorough`, it frees whatever it can.

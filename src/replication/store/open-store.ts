@@ -6,6 +6,7 @@ import { DirectoryClient } from '../../disk/directory-client.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../disk/s3/versioned-client.js';
 import type { BackupStore, Point, StoreHeader, StoreKey, StoreOptions } from './api.js';
+import { readBarriers } from './barriers.js';
 import { Check } from './check.js';
 import { Expiry } from './expiry.js';
 import { readFileRange } from './file-range.js';
@@ -108,6 +109,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey)
     },
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
+    barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreFailure),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
     check: (options = {}) =>
       (check = new Check(newParts(), header, options)).run().catch((thrown: unknown) => {

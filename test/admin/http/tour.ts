@@ -132,6 +132,7 @@ async function objects(call: Call): Promise<void> {
   await call('website-list', {});
   await call('website', { settings: { host: '127.0.0.1', port: 0 } });
   await call('lifecycle-set', { bucket, document: RULES, merge: true });
+  await call('lifecycle-confirm', { bucket });
   await call('lifecycle-show', { bucket });
   await call('lifecycle-list', { withUploads: true });
   await call('lifecycle-run', { bucket, dryRun: { document: RULES, atMs: Date.now() + 1e10 } });

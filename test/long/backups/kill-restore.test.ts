@@ -1,5 +1,5 @@
 /** Kills either side of a restore. The files appear together, and the repeated command continues. */
-import { readdir, writeFile } from 'node:fs/promises';
+import { readdir, rm, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { describeTree, differences, randomFile } from '../../support/tree.js';
@@ -20,6 +20,7 @@ for (const kind of KINDS)
     await pair.define('--accounts');
     await pair.run();
     const usedBytes = async (): Promise<number> => (await restorer.status()).used_bytes;
+    let exact = 0;
     const daemon = { kill: () => restorer.kill9(), start: () => restorer.mount() };
     const target = kind === 'ssh' ? { kill: () => other.kill9(), start: () => other.mount() } : pair.store;
 
@@ -35,6 +36,8 @@ for (const kind of KINDS)
         t.not(code, 0);
         await victim.start();
         t.same(await readdir(restorer.at('first')), [], 'no file appears early');
+        await t.resolves(writeFile(restorer.at('first', 'new'), ''), 'the directory is writable');
+        await rm(restorer.at('first', 'new'));
       }
       const kept = (await usedBytes()) - before;
       t.ok(kept >= 8 * MiB, `${kept} bytes are kept`);
@@ -45,9 +48,10 @@ for (const kind of KINDS)
     });
 
     await t.test('the daemon, while it publishes', async (t) => {
-      const options = ['--path', 'many', ...(kind === 'store' ? ['--accounts'] : [])];
+      const options = ['--exact', '--path', 'many', ...(kind === 'store' ? ['--accounts'] : [])];
       let into: string | undefined;
       for (let attempt = 0; into === undefined && attempt < ATTEMPTS_MAX; attempt++) {
+        exact++;
         const running = pair.restore(`second${attempt}`, ...options);
         if (await reaches(running, () => isApplying(restorer), 5)) {
           into = `second${attempt}`;
@@ -61,5 +65,5 @@ for (const kind of KINDS)
       t.same(differences(await describeTree(source.at('many')), await describeTree(restorer.at(into ?? ''))), []);
       await t.resolves(writeFile(restorer.at(into ?? '', 'new'), ''), 'the directory is writable');
     });
-    await pair.leavesNothing(t, kind === 'ssh' ? 1 : 0);
+    await pair.leavesNothing(t, kind === 'ssh' ? exact : 0);
   });

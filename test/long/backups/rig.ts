@@ -94,7 +94,7 @@ async function strandsNothing(t: Test, pool: TestPool): Promise<void> {
 }
 
 export class Pair {
-  /** The restores that have succeeded. Each leaves a snapshot. */
+  /** The restores that have succeeded. */
   #restores = 0;
 
   private constructor(
@@ -176,16 +176,12 @@ export class Pair {
     return [...(await this.store.objects()).values()].reduce((sum, bytes) => sum + bytes, 0);
   }
 
-  /** Follows a successful run, and empties both pools. @param unreported the restores into the source whose command was killed */
-  async leavesNothing(t: Test, unreported = 0): Promise<void> {
+  /** Follows a successful run, and empties both pools. @param exact the restores into the source with --exact */
+  async leavesNothing(t: Test, exact = 0): Promise<void> {
     const { source, other, target } = this;
     t.match(await source.json(['backup', 'check', source.name, COPY]), { problems: { length: 0 } }, 'the backup restores');
     t.match((await copiesOf(source)).backups, [{ last_failure: null, running: null }]);
-    t.equal(
-      (await snapshotsOf(source)).length,
-      1 + (target instanceof TestSshd ? this.#restores + unreported : 0),
-      'the source keeps only the base',
-    );
+    t.equal((await snapshotsOf(source)).length, 1 + exact, 'the source keeps only the base');
     t.notMatch((await snapshotsOf(other)).join(), /receiv/, 'no snapshot of a publication is left');
     t.same(
       (await copiesOf(other)).replicas.filter(({ transfer }) => transfer !== null),

@@ -71,7 +71,20 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
   }
   await at(node, 'snapshot', 'create', CLUSTER, 'after', '--all');
   await redirected(node, '>', 'send', POOLS[1], 'after', '--path', 'moved');
-  await at(node, 'backup', 'restore', CLUSTER, '--from', store.address(POOLS[1]), ...backupKey, '--path', 'moved', '--into', 'again');
+  await at(
+    node,
+    'backup',
+    'restore',
+    CLUSTER,
+    '--from',
+    store.address(POOLS[1]),
+    ...backupKey,
+    '--path',
+    'moved',
+    '--into',
+    'again',
+    '--exact',
+  );
   t.same(await contents(client, 'moved-2'), moved, 'the lender restores a copy');
   await at(node, 'stop', CLUSTER);
 
@@ -82,7 +95,7 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
       [first, POOLS[0]],
       [second, POOLS[1]],
     ] as const)
-      await at(place, 'backup', 'restore', 'store', '--from', store.address(pool), ...backupKey, '--into', 'restored');
+      await at(place, 'backup', 'restore', 'store', '--from', store.address(pool), ...backupKey, '--into', 'restored', '--exact');
     t.same(await found(second, 'moved'), moved);
     t.same({ ...(await found(first, 'split')), ...(await found(second, 'split')) }, split);
     await redirected(first, '<', 'receive', 'store', '--into', 'received');

@@ -58,11 +58,12 @@ void t.test('locked files stay and are listed, and a lifted lock comes back', as
   test.has(await rollBack(pool, 's'), { failures, failed: 2, restored: 0, removed: 0 }, 'a second run recognises the locked copy');
 });
 
-void t.test('a locked version becomes current again, and a key with a newer locked version stays', async (test) => {
+void t.test('a locked version becomes current again, and a newer locked version stays behind the old content', async (test) => {
   const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
   const { s3, store, bucket } = rig;
   const lock = { retention: { mode: 'compliance', untilMs: 4e12 }, legalHold: false } as const;
-  for (const key of ['deleted', 'overwritten', 'stuck']) await s3.put(key, 'old', { lock });
+  for (const key of ['deleted', 'overwritten', 'stuck', 'last']) await s3.put(key, 'old', { lock });
+  await rig.write('mounted', 'good');
   await rig.namespace.snapshots.create('s');
   const ids = await rig.ids('overwritten');
   await store.delete(bucket, 'deleted');
@@ -71,13 +72,14 @@ void t.test('a locked version becomes current again, and a key with a newer lock
   await s3.put('stuck', 'newest');
   await store.buckets.setVersioning(bucket, { defaultRetention: { mode: 'governance', count: 1, unit: 'days' } });
   await rig.write('retained', 'by default');
-  const { failures } = await rollBack(s3.pool, 's');
-  test.same(failures.map((line) => line.replace(/ until .*/, '')).sort(), [
-    '/photos/retained: the file is retained in governance mode',
-    '/photos/stuck: the file is retained in compliance mode',
-  ]);
-  const histories = await Promise.all(['deleted', 'overwritten', 'stuck', 'retained'].map((key) => rig.history(key)));
-  test.same(histories, [['old'], ['old'], ['newest', 'locked', 'old'], ['by default']]);
+  await rig.write('mounted', 'bad');
+  await s3.put('last', 'bad', { lock });
+  for (const round of ['first', 'repeated']) {
+    test.match(await rollBack(s3.pool, 's'), { failed: 0, omissions: { length: 4 } }, round);
+    const histories = await Promise.all(['deleted', 'overwritten', 'stuck', 'mounted', 'last'].map((key) => rig.history(key)));
+    test.same(histories, [['old'], ['old'], ['old', 'newest', 'locked', 'old'], ['good', 'bad', 'good'], ['old', 'bad', 'old']]);
+    test.same([await store.open(bucket, 'retained'), (await rig.history('retained')).slice(1)], [undefined, ['by default']]);
+  }
   test.same([await rig.ids('overwritten'), store.buckets.get('photos')?.defaultRetention], [ids, undefined]);
 });
 

@@ -7,7 +7,7 @@ import type { CheckResult } from '../../../src/pool/backups/results.js';
 import { contentOf, ROOT, type Test, writeFile } from '../../namespace/fixture.js';
 import { MemoryBucket } from '../../replication/store/memory-bucket.js';
 import { digestOf, noise, TestBackup } from '../../replication/store/support.js';
-import { type Machine, STORE, World } from './machines.js';
+import { type Machine, STORE, World, definerOf } from './machines.js';
 
 export async function withStore(t: Test, settings: Partial<Settings> = {}, bucket = new MemoryBucket()) {
   const world = new World(t);
@@ -46,7 +46,7 @@ export async function restored(world: World, options: Partial<RestoreOptions> = 
   const { namespace } = machine.pool;
   const { incomplete } = await machine.perform(undefined, (work) =>
     machine.withTarget({ address }, undefined, work, (target) =>
-      restore(machine.site, target, { into: [], path: [], accounts: false, ...options }, work),
+      restore(machine.site, target, { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...options }, work),
     ),
   );
   const find = async (path: string): Promise<number> => {

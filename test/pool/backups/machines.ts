@@ -8,11 +8,14 @@ import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
 import type { BackupReport } from '../../../src/pool/backups/backup-report.js';
 import { BackupService, type Settings } from '../../../src/pool/backups/backup-service.js';
 import type { TargetAccess } from '../../../src/pool/backups/definitions.js';
+import type { Definer } from '../../../src/pool/backups/restored-definitions.js';
 import type { RunResult } from '../../../src/pool/backups/results.js';
 import { ServedSession, type ServeOptions } from '../../../src/pool/backups/serve.js';
 import { SshTarget } from '../../../src/pool/backups/ssh-target.js';
 import { storeOptions, StoreTarget } from '../../../src/pool/backups/store-target.js';
 import type { Target, TargetOptions } from '../../../src/pool/backups/target.js';
+import { parseAccess } from '../../../src/pool/targets/access.js';
+import { TargetService } from '../../../src/pool/targets/target-service.js';
 import { BytePipe } from '../../../src/replication/byte-pipe.js';
 import { parseSshAddress } from '../../../src/replication/ssh/address.js';
 import type { Connection } from '../../../src/replication/ssh/channel.js';
@@ -38,6 +41,8 @@ export interface Faults {
   isDown?: boolean;
   /** The connection breaks when this many bytes have reached the machine. */
   breaksAfterBytes?: number;
+  /** The connection breaks when the machine has sent this many bytes. */
+  breaksAfterSentBytes?: number;
   /** The connection breaks in place of the answer that a state is stored. */
   losesLastAnswer?: boolean;
   /** The login shell prints this first. */
@@ -101,7 +106,7 @@ export class Machine extends BackupService {
   }
 
   connect(): Connection {
-    const { isDown, breaksAfterBytes = Infinity, losesLastAnswer, greeting = '' } = this.faults;
+    const { isDown, breaksAfterBytes = Infinity, breaksAfterSentBytes = Infinity, losesLastAnswer, greeting = '' } = this.faults;
     this.connections++;
     if (isDown === true) throw new OperatingError('EHOSTUNREACH', 'no route to host');
     const [input, output, far] = [new BytePipe(), new BytePipe(), { input: new BytePipe(), output: new BytePipe() }];
@@ -109,10 +114,15 @@ export class Machine extends BackupService {
       far.input.end();
       for (const pipe of [input, output, far.output]) pipe.fail(new OperatingError('ECONNRESET', 'the link is down'));
     };
-    let bytes = 0;
+    let [bytes, sentBytes] = [0, 0];
     input.push([Buffer.from(greeting)]);
     void relay(output, far.input, ({ length }) => (bytes += length) > breaksAfterBytes, cut);
-    void relay(far.output, input, (piece) => losesLastAnswer === true && piece.includes('"expired"'), cut);
+    void relay(
+      far.output,
+      input,
+      (piece) => (sentBytes += piece.length) > breaksAfterSentBytes || (losesLastAnswer === true && piece.includes('"expired"')),
+      cut,
+    );
     const options = { pool: 'tank', accounts: false, ...this.serves };
     const served = this.perform(undefined, (work) => new ServedSession(this.site, options, far, work).run())
       .catch(ignoreFailure)
@@ -184,4 +194,12 @@ export async function pair(t: Test, settings: Partial<Settings> = {}): Promise<{
   await nas.write('first');
   await nas.define(settings);
   return { world, nas, vault };
+}
+
+export function definerOf({ site, pool }: Machine): Definer {
+  const targets = new TargetService({ pool: site.pool, clock: site.clock, random: site.random, log: site.log, region: () => '' });
+  return {
+    defineClass: async (wanted) => void (await pool.namespace.classes.define(wanted)),
+    addTarget: (name, json, settings) => targets.add(name, parseAccess(json), settings, false),
+  };
 }

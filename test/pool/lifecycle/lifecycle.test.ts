@@ -8,7 +8,7 @@ import { ruleOf, type RuleArguments } from '../../../src/cli/commands/s3/lifecyc
 import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { DOUBT_MS } from '../../../src/pool/lifecycle/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycle-service.js';
-import { LIFECYCLE_SETTING } from '../../../src/frontend/s3/api/lifecycle.js';
+import { LIFECYCLE_SETTING } from '../../../src/namespace/api/lifecycle.js';
 import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
 import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
 import { ARCHIVE } from '../../namespace/classes/fixture.js';

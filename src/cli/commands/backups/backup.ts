@@ -2,6 +2,7 @@
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
+import { heldText } from '../../../namespace/api/lifecycle.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
 import { needsConfirmation } from '../../shared/parameters.js';
@@ -128,7 +129,8 @@ back, define a backup from it to the source's directory.`,
 }).action(async (session, { dir }) => {
   const path = await session.open(async (client) => {
     const found = await existingPath(session, client, dir);
-    await client.request({ verb: 'backup-promote', path: found });
+    const { held = [] } = await client.request({ verb: 'backup-promote', path: found });
+    session.output.warnings(held.map((bucket) => `The ${heldText(bucket)}.`));
     return found;
   });
   session.output.line(`${path} is writable now.`);

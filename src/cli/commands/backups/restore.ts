@@ -25,17 +25,23 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
     ...KEY_FILE,
     ...LIMIT,
     '--accounts': 'also restore the S3 users, keys and policies',
+    '--exact': 'keep locks, buckets, versions and all permissions, wherever the files go',
   },
   help: `
 The default is the newest point. A date without a time means its start. A single
 file is restored as DIR/NAME. The files appear together at the end, and are
-writable. If the command is interrupted, run it again to continue.`,
+writable. If the command is interrupted, run it again to continue.
+
+A whole point that goes into / or to its original path comes back with its
+buckets, locks, quotas, classes and notifications. Its lifecycle rules wait for
+"ostraka lifecycle confirm". Any other restore makes a plain copy of the files,
+which opens them to no new user and can be deleted again.`,
   examples: [
     'photos --from s3://backups/nas --into /',
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
   ],
-}).action(async (session, { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, ...given }) => {
+}).action(async (session, { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact, ...given }) => {
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseTarget(from) : undefined;
   if (address !== undefined && isSshAddress(address)) refuseKey(file);
@@ -49,6 +55,7 @@ writable. If the command is interrupted, run it again to continue.`,
       source,
       limit,
       accounts,
+      exact,
     } as const;
     if (address === undefined || isSshAddress(address)) await client.request({ ...request, ...(address ? { address } : { name: from }) });
     else {
@@ -60,7 +67,8 @@ writable. If the command is interrupted, run it again to continue.`,
   });
   const result = must(received, 'it has restored');
   output.warnings(result.notes);
-  output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}. Snapshot "${result.snapshot}" keeps it too.`);
+  const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
+  output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);
   reportIncomplete(
     output,
     result.incomplete,

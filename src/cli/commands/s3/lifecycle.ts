@@ -1,12 +1,13 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import type { ControlRequest, Client } from '../../../admin/operations.js';
-import { OperatingError, refuse } from '../../../base/errors.js';
+import { OperatingError, refuse, ignoreFailure } from '../../../base/errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { parseEnd } from '../../../base/values/moment.js';
 import { formatBytes, parseSize } from '../../../base/values/size.js';
 import { filterOf, type Moment, type Noncurrent, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
+import { heldText } from '../../../namespace/api/lifecycle.js';
 import { BUCKET_SETTINGS_BYTES_MAX } from '../../../namespace/limits.js';
 import {
   addStep,
@@ -97,6 +98,25 @@ exist already. They take effect within a minute: try --dry-run first.`,
     if (all === (remove !== undefined)) refuse('EINVAL', 'give either the name of a rule or --all');
     printRules(output, await ask({ verb: 'lifecycle-set', bucket, remove }));
   }),
+  remoteCommand('confirm', 'let the rules that a restore has held take effect', {
+    takes: { ...POOL, '[BUCKET]': 'the bucket', '--all': 'confirm the rules of all buckets' },
+    help: `
+A restore, a rollback or a promotion holds the rules that it brings back, because
+they could delete the files again. "ostraka lifecycle run --dry-run" lists what
+they would do. They take effect within a minute of this command.`,
+    examples: ['photos backups', 'photos --all'],
+  }).action(async ({ output, pool, open }, { bucket: name, all = false }) => {
+    if (all === (name !== undefined)) refuse('EINVAL', 'give either the name of a bucket or --all');
+    const buckets: LifecycleReport[] = [];
+    await open(async (client) => {
+      for (const bucket of await bucketsOf(client, name))
+        if ((await client.request({ verb: 'lifecycle-show', bucket })).held === true)
+          buckets.push(await client.request({ verb: 'lifecycle-confirm', bucket }));
+    });
+    output.result({ pool, buckets });
+    for (const report of buckets) printRules(output, report);
+    output.line(buckets.length === 0 ? 'No rules were held.' : 'These rules are in effect now.');
+  }),
   remoteCommand('run', 'apply the rules now, or list what they would do', {
     takes: { ...POOL, '[BUCKET]': 'the bucket (default: all buckets)', ...DRY_RUN },
     help: `
@@ -134,13 +154,14 @@ async function bucketsOf(client: Client, bucket: string | undefined): Promise<re
   return bucket === undefined ? client.request({ verb: 'lifecycle-list' }) : [bucket];
 }
 
-function printRules(output: Output, { bucket, rules, last_pass: last }: LifecycleReport): void {
+function printRules(output: Output, { bucket, rules, held, last_pass: last }: LifecycleReport): void {
   output.line(`Bucket "${bucket}" has ${rules.length === 0 ? 'no lifecycle rules.' : `${plural(rules.length, 'lifecycle rule')}:`}`);
   for (const rule of rules) {
     output.line(`  ${rule.ID}${rule.Status === 'Enabled' ? '' : ' (disabled)'}: ${selectionText(rule)}`);
     for (const text of actionTexts(rule)) output.line(`    ${text}`);
   }
-  if (last !== null && rules.length > 0) output.line(`The last pass ended at ${formatTime(last.ended_at)}: ${totalsText(last)}.`);
+  if (held === true) output.line(`The ${heldText(bucket)}.`);
+  else if (last !== null && rules.length > 0) output.line(`The last pass ended at ${formatTime(last.ended_at)}: ${totalsText(last)}.`);
 }
 
 function totalsText({ examined, expired, removed, removed_markers: markers, transitioned, aborted, failed }: LifecycleTotals): string {
@@ -166,7 +187,9 @@ async function run(output: Output, client: Client, name: string | undefined, dry
   const all = name === undefined ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(unless('EPROTO')) : undefined;
   const totals = noTotals();
   let count = 0;
-  for (const bucket of all ?? (await bucketsOf(client, name)))
+  for (const bucket of all ?? (await bucketsOf(client, name))) {
+    if ((await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure))?.held === true)
+      output.warnings([`The ${heldText(bucket)}.`]);
     for (let step = await client.request({ verb: 'lifecycle-run', bucket, dryRun }); ;) {
       output.jsonItems(step.actions, count, false);
       output.lines(step.actions.map(actionLine));
@@ -178,6 +201,7 @@ async function run(output: Output, client: Client, name: string | undefined, dry
       if (!step.next) break;
       step = await client.request({ verb: 'lifecycle-step', bucket, dryRun, next: step.next });
     }
+  }
   output.jsonItems([], count, true);
   output.line(`${dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be'}: ${totalsText(totals)}.`);
   if (totals.failed > 0) process.exitCode = exitCodes.failed.code;

@@ -6,7 +6,7 @@ import { crashOnBug } from '../../../base/errors.js';
 import { DAY_MS, KEY_BYTES_MAX } from '../../../base/limits.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
-import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
+import { lifecycleOf } from '../../../namespace/api/lifecycle.js';
 import { S3Error } from '../protocol/errors.js';
 import { OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
@@ -170,7 +170,7 @@ const parsedOf = new WeakMap<Bucket, Configuration>();
 
 /** @throws S3Error if the stored configuration is damaged */
 export function configurationOf(bucket: Bucket): Configuration | undefined {
-  const json = bucket.settings.get(LIFECYCLE_SETTING);
+  const json = lifecycleOf(bucket.settings);
   if (json !== undefined && !parsedOf.has(bucket)) parsedOf.set(bucket, parseConfiguration(json));
   return parsedOf.get(bucket);
 }

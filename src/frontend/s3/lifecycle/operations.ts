@@ -3,7 +3,7 @@ import { asOperatingError } from '../../../base/errors.js';
 import { toMs } from '../../../namespace/api/locks.js';
 import type { Bucket, Metadata, ObjectSummary, Upload } from '../../../namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
-import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
+import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld } from '../../../namespace/api/lifecycle.js';
 import { choiceOf, requiredDocument, type BucketCall } from '../calls/call.js';
 import { httpTime } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
@@ -66,7 +66,11 @@ export async function putBucketLifecycle(call: BucketCall): Promise<S3Response> 
   const minimumSize = choiceOf(request.headers, MINIMUM_SIZE, MINIMUM_SIZES);
   const document = (await requiredDocument(call, DOCUMENT, `Bucket${DOCUMENT}`)).only('Rule');
   const given = { TransitionDefaultMinimumObjectSize: minimumSize, Rules: document.children.map(ruleOfXml) };
-  await store.buckets.configure(bucket, LIFECYCLE_SETTING, JSON.stringify(validConfiguration(given, store.classes.names())));
+  await store.buckets.configure(
+    bucket,
+    LIFECYCLE_SETTING,
+    changedLifecycle(bucket.settings, validConfiguration(given, store.classes.names())),
+  );
   return { headers: { [MINIMUM_SIZE]: minimumSize ?? MINIMUM_SIZES[0] } };
 }
 
@@ -77,6 +81,7 @@ export async function deleteBucketLifecycle({ store, bucket }: BucketCall): Prom
 
 /** A damaged configuration applies no rule, and must not keep clients from their objects. */
 function rulesOf(bucket: Bucket, key: string): KeyRules | undefined {
+  if (isLifecycleHeld(bucket.settings)) return undefined;
   try {
     const configuration = configurationOf(bucket);
     return configuration && new KeyRules(configuration, key);

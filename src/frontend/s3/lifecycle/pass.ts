@@ -17,7 +17,7 @@ import type {
   UploadUsage,
 } from '../../../namespace/api/object-store.js';
 import { isKeyAway } from '../../../namespace/transactions/split-buckets.js';
-import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
+import { LIFECYCLE_SETTING } from '../../../namespace/api/lifecycle.js';
 import { objectTags } from '../protocol/tags.js';
 import { filterOf, type Configuration } from './configuration.js';
 import { idleUpload, KeyRules, type Due } from './due.js';

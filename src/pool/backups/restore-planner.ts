@@ -1,0 +1,153 @@
+/**
+ * Decides what a restore brings back (I17). A whole point that returns to its path, or becomes a whole pool, comes with everything. Any
+ * other restore makes a plain copy, as one from a snapshot to another path does.
+ */
+import type { Buffer } from 'node:buffer';
+import { refuse, orElse, ignoreFailure } from '../../base/errors.js';
+import type { InodeRow } from '../../index/schema/inode-row.js';
+import type { RestorePlan, TreeSettings } from '../../namespace/api/restore-plan.js';
+import { barriersAbove, directoriesOn, settingsWithin } from '../../namespace/replicas/tree-settings.js';
+import { rowAt } from '../../namespace/replicas/tree-states.js';
+import { admitsEveryone, admitsOnly } from '../../namespace/tree/private-paths.js';
+import { ownUsers } from '../../replication/accounts.js';
+import { type Carried, parseDefinitions, stateAt } from './carried-definitions.js';
+import { type Definer, RestoredDefinitions } from './restored-definitions.js';
+import { shown, type Site, stored } from './site.js';
+import type { Download } from './target.js';
+
+/** A report has room for this many notes. */
+const NOTES_MAX = 200;
+/** Stands for directories whose permissions are not known. */
+const UNKNOWN = [''];
+
+export interface PlanOptions {
+  readonly into: readonly string[];
+  /** A directory or a file within the point's tree. */
+  readonly path: readonly string[];
+  readonly accounts: boolean;
+  /** Everything comes back as it was, wherever it goes. */
+  readonly exact: boolean;
+  readonly definer: Definer;
+}
+
+export class RestorePlanner {
+  readonly isCopy: boolean;
+  readonly notes: string[] = [];
+  readonly #carried: Carried | undefined;
+  /** The path that the restored directory or file had in its pool. */
+  readonly #origin: readonly string[];
+  readonly #isInPlace: boolean;
+
+  private constructor(
+    private readonly site: Site,
+    private readonly download: Download,
+    private readonly options: PlanOptions,
+  ) {
+    const { into, path, exact } = options;
+    this.#carried = parseDefinitions(download.definitions?.toString());
+    this.#origin =
+      this.#carried === undefined
+        ? download.outgoing.transfer.path.split('/').filter((name) => name !== '')
+        : [...this.#carried.path, ...path];
+    this.#isInPlace = shown(into) === shown(this.#origin);
+    this.isCopy = !exact && (path.length > 0 || (into.length > 0 && !this.#isInPlace));
+  }
+
+  /** A refusal does not wait for the data. */
+  static async open(site: Site, download: Download, options: PlanOptions): Promise<RestorePlanner> {
+    const planner = new RestorePlanner(site, download, options);
+    await planner.#destination();
+    return planner;
+  }
+
+  get #isOwn(): boolean {
+    return (this.#carried?.pool ?? this.download.outgoing.transfer.source) === this.site.id;
+  }
+
+  /** Returns the directories on the way to the new files. @throws OperatingError EINVAL if a bucket would publish those */
+  async #destination(): Promise<InodeRow[]> {
+    const { into, exact } = this.options;
+    const { metadataStore } = this.site.pool.namespace;
+    const rows = await directoriesOn(metadataStore, stored(into));
+    const [bucket] = rows.flatMap(({ ino }) => metadataStore.buckets.get(ino) ?? []);
+    // The buckets of a restore that the pool is completing are that restore's own.
+    const isChanging = metadataStore.replicas.changing?.directory === rows.at(-1)?.ino;
+    if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn))
+      refuse(
+        'EINVAL',
+        `${shown(into)} is in the bucket "${bucket.name}", whose users could read the files, and whose rules could delete them`,
+        'Restore into a directory that is in no bucket, or give --exact.',
+      );
+    return rows;
+  }
+
+  #note = (text: string): void => {
+    if (this.notes.length < NOTES_MAX) this.notes.push(text);
+  };
+
+  /** After a crash the pool completes a publication by itself. The accounts and the pool's definitions therefore come first, here. */
+  async plan(): Promise<RestorePlan> {
+    const { site, download, options, isCopy } = this;
+    const destination = await this.#destination();
+    const accounts = await download.accounts();
+    this.notes.push(...(await site.importAccounts(download.outgoing.transfer.source, accounts, options.accounts)));
+    const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
+    const original = isCopy && !this.#isInPlace ? await this.#original() : 0;
+    const isExposed = !options.exact && (await this.#isExposed(destination));
+    return {
+      isCopy,
+      isExposed,
+      original,
+      strangers,
+      settings: isCopy ? undefined : await this.#define(strangers),
+    };
+  }
+
+  /** The top of a single file is its directory. */
+  async #original(): Promise<number> {
+    const [live, path] = [stateAt(this.site), stored(this.#origin)];
+    return (await rowAt(live, path).catch(ignoreFailure)) === undefined ? 0 : ((await directoriesOn(live, path)).at(-1)?.ino ?? 0);
+  }
+
+  #strangers(sent: Buffer | undefined): Promise<string[]> {
+    const { namespace, index, secrets } = this.site.pool;
+    const { accounts } = namespace.objects;
+    return ownUsers({ accounts, index, secrets }, this.download.outgoing.transfer.source, sent).catch(
+      orElse(accounts.users().map(({ name }) => name)),
+    );
+  }
+
+  /** Returns true if a directory above the originals kept or keeps users out, and nothing above the new files stands for it. */
+  async #isExposed(destination: readonly InodeRow[]): Promise<boolean> {
+    const { site, download, options } = this;
+    const [live, parents, top] = [stateAt(site), destination.slice(0, -1), destination.at(-1)];
+    if (parents.some((row) => admitsOnly(row, 0))) return false;
+    // The operator has prepared a private directory, whose permissions the restore replaces.
+    const isPrepared = top !== undefined && site.pool.namespace.metadataStore.replicas.get(top.ino)?.receipt?.madeDirectory !== true;
+    if (this.isCopy && isPrepared && !(await admitsEveryone(live, top))) return true;
+    const barriers = [
+      ...(this.#carried?.barriers ?? (this.#origin.length - options.path.length > 1 ? UNKNOWN : [])),
+      ...(download.barriers ?? (options.path.length > 0 ? UNKNOWN : [])),
+      ...(this.#isOwn ? await barriersAbove(live, stored(this.#origin)) : []),
+    ];
+    if (barriers.includes(''))
+      this.#note('The backup does not say who could enter the directories above these files, so they count as private.');
+    const present = await barriersAbove(live, stored(options.into));
+    return barriers.some((barrier) => !present.includes(barrier));
+  }
+
+  async #define(strangers: readonly string[]): Promise<TreeSettings | undefined> {
+    const { into, path, definer } = this.options;
+    const carried = this.#carried;
+    if (carried === undefined) {
+      this.#note('This point has no readable record of quotas, storage classes and notification rules, so none are restored.');
+      return undefined;
+    }
+    const definitions = new RestoredDefinitions(this.site, definer, carried, this.#note);
+    await definitions.classes();
+    if (into.length === 0) await definitions.ownerQuotas(strangers);
+    else if (carried.ownerQuotas.length > 0 && !this.#isOwn)
+      this.#note('The quotas of users, uids and gids concern a whole pool, so only a restore into / brings them back.');
+    return definitions.targets(settingsWithin(carried.settings, stored(path)), into.length === 0);
+  }
+}
