@@ -24,7 +24,7 @@ t.test('all tools copy both trees, and Ostraka sends little more than what chang
   });
   t.equal(stdout.match(/^\| ostraka-\w+ +(\| +[\d.]+ ){3}\|/gm)?.length, 8);
   const { samples } = JSON.parse(await readFile(json, 'utf8')) as { samples: BackupSample[] };
-  t.equal(samples.length, 16);
+  t.equal(samples.length, 20);
   for (const { tool, step, linkBytes, changedBytes } of samples)
     if (changedBytes === null) t.ok(linkBytes > 1500 * 4096, `${tool}: ${step}`);
     else if (tool.startsWith('ostraka')) t.ok(linkBytes <= 2 * changedBytes + MiB, `${tool}: ${step}`);

@@ -1,6 +1,6 @@
 /**
  * `npm run bench:backup` compares backups over ssh and to MinIO with `rsync -a` and restic: the first copy of many small files and of one
- * large file, and a run after a small change of each. It runs in a network namespace of its own, so the counter of its loopback interface
+ * large file, a run after a small change of each, and a full restore from MinIO. It runs in a network namespace of its own, so the counter of its loopback interface
  * gives the traffic of every tool in the same way.
  */
 import { spawnSync } from 'node:child_process';
@@ -50,8 +50,9 @@ const say = (line: string): unknown => process.stderr.write(`${new Date().toISOS
 
 /** The contents are random, so no tool can compress them or find duplicates. */
 interface Tree {
-  readonly titles: readonly [first: string, changed: string];
+  readonly titles: readonly [first: string, changed: string, restored: string];
   readonly changedBytes: number;
+  lastFile(folder: string): string;
   build(folder: string): void;
   change(folder: string): void;
 }
@@ -66,8 +67,9 @@ function writeLarge(folder: string, flags: string, first: number, count: number)
 
 const TREES: Readonly<Record<string, Tree>> = {
   small: {
-    titles: [`first copy of ${files} files of ${formatBytes(fileBytes)}`, `${CHANGED_FILES} of ${files} files changed`],
+    titles: [`first copy of ${files} files of ${formatBytes(fileBytes)}`, `${CHANGED_FILES} of ${files} files changed`, `restore of ${files} files`],
     changedBytes: CHANGED_FILES * fileBytes,
+    lastFile: (folder) => smallFile(folder, files - 1),
     build(folder) {
       const data = Buffer.allocUnsafe(fileBytes);
       for (let number = 0; number < files; number++) {
@@ -81,8 +83,9 @@ const TREES: Readonly<Record<string, Tree>> = {
     },
   },
   large: {
-    titles: [`first copy of a file of ${formatBytes(largeMiB * MiB)}`, `1 MiB of ${formatBytes(largeMiB * MiB)} changed`],
+    titles: [`first copy of a file of ${formatBytes(largeMiB * MiB)}`, `1 MiB of ${formatBytes(largeMiB * MiB)} changed`, `restore of ${formatBytes(largeMiB * MiB)}`],
     changedBytes: MiB,
+    lastFile: (folder) => join(folder, 'file'),
     build: (folder) => writeLarge(folder, 'w', 0, largeMiB),
     change: (folder) => writeLarge(folder, 'r+', Math.floor(largeMiB / 2), 1),
   },
@@ -101,6 +104,8 @@ interface Copier {
   readonly command: readonly string[];
   /** The pools whose daemons take part, the sender's first. */
   readonly pools: readonly TestPool[];
+  /** Prepares a restore of the newest copy into `folder`. */
+  restore?(): Promise<Copier & { readonly folder: string }>;
 }
 
 async function ostrakaTo(t: Teardown, { source, tree }: Site, ...target: string[]): Promise<readonly string[]> {
@@ -114,18 +119,22 @@ function removeLater(t: Teardown, folder: string): void {
   t.teardown(async () => void (await run('rm', ['-rf', folder], { limitMs: LIMIT_MS })));
 }
 
-const endpointOf = ({ port }: Peer): string => `http://127.0.0.1:${port}`;
-const storedAt = ({ place }: Peer, prefix: string): string => join(place.disks[0] ?? '', BUCKET, prefix);
-
-const TOOLS: Readonly<Record<string, (t: Teardown, site: Site) => Promise<Copier>>> = {
-  async 'ostraka-ssh'(t, site) {
-    const { source, receiver } = site;
+async function startReceiver(t: Teardown, receiver: TestPool): Promise<void> {
     await receiver.init();
     await receiver.mount();
     t.teardown(async () => {
       await receiver.ostraka(['unmount', receiver.name], { limitMs: LIMIT_MS });
       await receiver.ostraka(['destroy', receiver.name, '--confirm', receiver.name], { limitMs: LIMIT_MS });
     });
+}
+
+const endpointOf = ({ port }: Peer): string => `http://127.0.0.1:${port}`;
+const storedAt = ({ place }: Peer, prefix: string): string => join(place.disks[0] ?? '', BUCKET, prefix);
+
+const TOOLS: Readonly<Record<string, (t: Teardown, site: Site) => Promise<Copier>>> = {
+  async 'ostraka-ssh'(t, site) {
+    const { source, receiver } = site;
+    await startReceiver(t, receiver);
     return { command: await ostrakaTo(t, site, `ssh://${TestSshd.HOST}/${receiver.name}/copy`), pools: [source, receiver] };
   },
   async rsync(t, { source, receiver, tree }) {
@@ -135,17 +144,28 @@ const TOOLS: Readonly<Record<string, (t: Teardown, site: Site) => Promise<Copier
     return { command: ['rsync', '-a', `${source.scratch(tree)}/`, `${TestSshd.HOST}:${target}/`], pools: [] };
   },
   async 'ostraka-s3'(t, site) {
-    const { source, minio, tree } = site;
+    const { source, receiver, minio, tree } = site;
     removeLater(t, storedAt(minio, `ostraka-${tree}`));
     const address = `s3://${BUCKET}/ostraka-${tree}?endpoint=${endpointOf(minio)}`;
-    return { command: await ostrakaTo(t, site, address, '--backup-key-file', source.keyFile), pools: [source] };
+    const place = [address, '--backup-key-file', source.keyFile];
+    const restore = async () => {
+      await startReceiver(t, receiver);
+      const command = [process.execPath, mainProgram, 'backup', 'restore', receiver.name, '--into', '/', '--from', ...place];
+      return { command, pools: [receiver], folder: receiver.at() };
+    };
+    return { command: await ostrakaTo(t, site, ...place), pools: [source], restore };
   },
   async restic(t, { source, minio, tree }) {
     removeLater(t, storedAt(minio, `restic-${tree}`));
     const repository = ['--repo', `s3:${endpointOf(minio)}/${BUCKET}/restic-${tree}`, '--password-file', source.keyFile];
     const common = ['--quiet', ...repository, '--cache-dir', source.scratch('restic-cache')];
     await run('restic', [...common, 'init'], { env: source.env });
-    return { command: ['restic', ...common, 'backup', source.scratch(tree)], pools: [] };
+    const target = source.scratch('restored');
+    removeLater(t, target);
+    // A pool has made its files durable when the restore ends, so restic's are synced too.
+    const command = ['sh', '-c', '"$@" --target "$0" && sync -f "$0"', target, 'restic', ...common, 'restore', 'latest'];
+    const restore = async () => ({ command, pools: [], folder: join(target, source.scratch(tree)) });
+    return { command: ['restic', ...common, 'backup', source.scratch(tree)], pools: [], restore };
   },
 };
 
@@ -155,7 +175,7 @@ export interface BackupSample {
   readonly seconds: number;
   /** Both directions, with the headers of TCP and IP. */
   readonly linkBytes: number;
-  /** Null for a first copy. */
+  /** Null for a first copy and a restore. */
   readonly changedBytes: number | null;
   /** The peak resident memory of the command's largest process, and of the sender's and the receiver's daemon if they take part. */
   readonly peakBytes: readonly number[];
@@ -172,7 +192,7 @@ async function measure({ source }: Site, { command, pools }: Copier): Promise<Pi
   for (const pool of pools) await writeFile(`/proc/${await pool.pid()}/clear_refs`, '5');
   const report = source.scratch('time');
   const [before, start] = [await linkBytes(), performance.now()];
-  await run('/usr/bin/time', ['-f', '%M', '-o', report, ...command], { env: source.env, limitMs: LIMIT_MS });
+  await run('/usr/bin/time', ['-f', '%M', '-o', report, ...command], { env: (pools[0] ?? source).env, limitMs: LIMIT_MS });
   const measured = { seconds: (performance.now() - start) / 1000, linkBytes: (await linkBytes()) - before };
   const daemons = await Promise.all(pools.map(async (pool) => (await pool.memory()).peakBytes));
   return { ...measured, peakBytes: [Number(await readFile(report, 'utf8')) * 1024, ...daemons] };
@@ -200,6 +220,11 @@ async function measureTree(site: Site, tree: Tree, tools: readonly string[]): Pr
       const sample = { step: tree.titles[1], tool, changedBytes: tree.changedBytes, ...(await measure(site, copier)) };
       if (sample.linkBytes < tree.changedBytes) throw new Error(`${tool} has sent less than what was changed`);
       samples.push(sample);
+      const restorer = await copier.restore?.();
+      if (restorer === undefined) return;
+      say(`${tool}: ${tree.titles[2]}`);
+      samples.push({ step: tree.titles[2], tool, changedBytes: null, ...(await measure(site, restorer)) });
+      await run('cmp', [tree.lastFile(folder), tree.lastFile(restorer.folder)], { limitMs: LIMIT_MS });
     });
   }
   await rm(site.source.scratch(site.tree), { recursive: true, force: true });
@@ -222,7 +247,7 @@ function tableOf(step: string, samples: readonly BackupSample[]): string {
     const perChanged = changedBytes === null ? '' : (bytes / changedBytes).toFixed(2);
     return [tool, seconds.toFixed(2), against('rsync'), against('restic'), formatBytes(bytes), perChanged, ...memory];
   });
-  return markdownTable([step, 'seconds', '× rsync', '× restic', 'traffic', '÷ changed', 'command', 'sender', 'receiver'], rows);
+  return markdownTable([step, 'seconds', '× rsync', '× restic', 'traffic', '÷ changed', 'command', 'daemon', 'other daemon'], rows);
 }
 
 async function main(t: Teardown): Promise<void> {
@@ -237,8 +262,10 @@ async function main(t: Teardown): Promise<void> {
   await minio.spawnMinio(minio.place.disks[0] ?? '');
   (await minio.client()).close();
   const { accessKeyId, secretAccessKey } = minio.credentials;
-  for (const name of Object.keys(source.env)) if (/^(AWS|RESTIC)_/.test(name)) source.env[name] = undefined;
-  Object.assign(source.env, { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_EC2_METADATA_DISABLED: 'true' });
+  for (const { env } of [source, receiver]) {
+ for (const name of Object.keys(env)) if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
+  Object.assign(env, { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_EC2_METADATA_DISABLED: 'true' });
+}
   (await TestSshd.start(t, receiver.env)).admit(source.env);
   await writeFile(source.keyFile, randomBytes(32).toString('hex'), { mode: 0o600 });
   await mkdir(source.scratch(), { recursive: true });
