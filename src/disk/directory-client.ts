@@ -119,7 +119,7 @@ export class DirectoryClient implements VersionedClient {
   async #publish(temporary: string, key: string, content: readonly Uint8Array[]): Promise<void> {
     const { held } = this;
     await this.#makeDirectories(parentOf(key));
-    if ((await held.size(key).catch(unlessMissing)) === undefined)
+    if ((await held.stat(key).catch(unlessMissing)) === undefined)
       await held.call('create', key, (io, disk) => io.rename(disk, temporary, key));
     else {
       const wanted = Buffer.concat(content);

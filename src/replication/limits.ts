@@ -5,6 +5,8 @@ import { KiB, MiB } from '../base/limits.js';
 export const PACK_BYTES = 8 * MiB;
 /** Content that compresses very well closes a pack at this size, which keeps its index within the first read. */
 export const PACK_CONTENT_BYTES = 64 * MiB;
+/** A transfer goes on under another prefix after this many packs. In a directory on FAT32, about 20,000 fit. */
+export const PREFIX_PACKS = 4096;
 /** The packs that are uploaded while the next is filled. */
 export const UPLOADS_MAX = 2;
 /** A frame is the unit of compression and of reading. Data gets the codec's largest, and a tree smaller ones for its scattered reads. */

@@ -135,7 +135,11 @@ t.test('a large directory is read once for all pages and prefixes', async (t) =>
       .toString('hex')
       .match(/.{12}/g) ?? ([] as string[]);
   const calls = { names: 0, size: 0 };
-  const held = { names: async () => (calls.names++, names), size: async () => ++calls.size, checkReadable: async () => undefined };
+  const held = {
+    names: async () => (calls.names++, names),
+    stat: async () => ({ bytes: ++calls.size }),
+    checkReadable: async () => undefined,
+  };
   const listing = new DirectoryListing(held, systemClock);
   const client = { list: (options: ListOptions) => listing.page(options) };
   assert.deepEqual(await listed(client, { prefix: 'p/' }), names.map((name) => `p/${name}`).sort());

@@ -380,6 +380,12 @@ int64_t fileSize(int fd) {
   return fstat(fd, &status) != 0 ? -errno : static_cast<int64_t>(status.st_size);
 }
 
+int64_t fileModifiedMs(int fd) {
+  struct stat status;
+  if (fstat(fd, &status) != 0) return -errno;
+  return std::clamp<int64_t>(status.st_mtim.tv_sec, 0, int64_t{1} << 40) * 1000 + status.st_mtim.tv_nsec / 1000000;
+}
+
 uint32_t fileSystemOf(int fd) {
   struct statfs found;
   return fstatfs(fd, &found) == 0 ? static_cast<uint32_t>(found.f_type) : 0;

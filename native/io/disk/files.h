@@ -112,6 +112,8 @@ int64_t readToEnd(const std::string& path);
 // Fails with ENOENT if the file has been deleted, because its content could not be found again.
 int64_t dataSync(int fd);
 int64_t fileSize(int fd);
+// The modification time in milliseconds since 1970, and 0 for an earlier one.
+int64_t fileModifiedMs(int fd);
 // Returns the file system's type as statfs(2) reports it, or 0 on failure.
 uint32_t fileSystemOf(int fd);
 // Returns the offset of the first byte at or after `offset` that is not in a hole, or the end of the file if there is none.

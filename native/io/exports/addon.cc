@@ -264,6 +264,8 @@ napi_value sync(const Arguments& args, Environment& environment) {
 
 napi_value size(const Arguments& args, Environment& environment) { return onFile(args, environment, fileSize); }
 
+napi_value modifiedMs(const Arguments& args, Environment& environment) { return onFile(args, environment, fileModifiedMs); }
+
 napi_value nextDataOf(const Arguments& args, Environment& environment) {
   const int64_t offset = args.integer(1, 0, kSafe);
   return onFile(args, environment, [offset](int fd) { return nextData(fd, offset); });
@@ -371,6 +373,7 @@ void define(napi_env env, napi_value exports) {
       method<scan>("scan"),
       method<sync>("sync"),
       method<size>("size"),
+      method<modifiedMs>("modifiedMs"),
       method<nextDataOf>("nextData"),
       method<preallocateRange>("preallocate"),
       method<punch>("punch"),

@@ -30,8 +30,6 @@ export function judgeDirectory(path: string, { mounts, configured, disks }: Surr
   if (shares('/')) warnings.push(`${path} is on the system's own file system. If it should be on another disk, that disk is not mounted.`);
   if (disk !== undefined) warnings.push(`${path} is on the same file system as the pool's disk ${disk}, and would be lost with it.`);
   if (/^(tmpfs|ramfs)$/.test(type)) warnings.push(`${path} is in memory, so the backup is lost when this machine restarts.`);
-  if (type === 'vfat')
-    warnings.push('FAT32 limits the files of a directory, so one run can add at most about 150 GiB. Prefer ext4 or exFAT.');
   if (!isEncrypted && /^(vfat|exfat|ntfs3?|fuseblk|cifs|smb3)$/.test(type))
     warnings.push(`On this file system (${type}), the mount options decide who can read the backup. Keep other users out, or encrypt it.`);
   return warnings;

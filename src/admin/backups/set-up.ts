@@ -58,7 +58,7 @@ export const setUpOperations = [
       expireOthers: about('`keep` also applies to the points that other pools have written to the store.', off),
       parity: about('The parity of new packs in a store, in percent. The default is 5, and 0 is none.', v.optional(integer(0, 50))),
       verifyEvery: about(
-        'The seconds in which runs read a whole store back. The default is 30 days, and 0 is never.',
+        'The seconds in which runs read the whole backup back. The default is 30 days, and 0 is never.',
         v.optional(integer(0)),
       ),
       replace: off,
@@ -74,8 +74,8 @@ export const setUpOperations = [
       needWritable(host);
       if (isSshAddress(target.address) && (target.key ?? target.credentials ?? header) !== undefined)
         refuse('EINVAL', 'only a store has keys');
-      if (isSshAddress(target.address) && (request.parity || request.verifyEvery))
-        refuse('EINVAL', 'only a store has parity and is verified by its runs', 'The other pool has its own code and scrubs.');
+      if (isSshAddress(target.address) && request.parity)
+        refuse('EINVAL', 'only a store has parity', 'The other pool has its own code and scrubs.');
       if (header !== undefined && header.id !== target.key?.store) refuse('EINVAL', 'the key does not belong to the header');
       const disks = isSshAddress(target.address) ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
       if (disks.some((disk) => disk.startsWith('s3://') && targetsOverlap(disk, target.address)))

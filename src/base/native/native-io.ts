@@ -102,6 +102,7 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   /** Runs fdatasync, which covers the writes that had resolved before this call. */
   sync(file: FileHandle): Promise<Status>;
   size(file: FileHandle): Promise<number>;
+  modifiedMs(file: FileHandle): Promise<number>;
   /** Works like lseek(2) with SEEK_DATA, but returns the file's size if no data follows, and `offset` if the file system cannot tell. */
   nextData(file: FileHandle, offset: number): Promise<number>;
   /** Runs posix_fadvise(2) with POSIX_FADV_WILLNEED, and resolves when the range's last byte is cached. */

@@ -99,8 +99,11 @@ export class HeldDirectory {
     return this.call<string[]>('list', path, (io, disk) => io.list(disk, path));
   }
 
-  size(path: string): Promise<number> {
-    return this.withFile(path, 'read', (file) => this.call<number>('measure', path, (io) => io.size(file)));
+  stat(path: string): Promise<{ bytes: number; modifiedMs?: number }> {
+    return this.withFile(path, 'read', async (file) => ({
+      bytes: await this.call<number>('measure', path, (io) => io.size(file)),
+      modifiedMs: await this.call<number>('measure', path, (io) => io.modifiedMs(file)),
+    }));
   }
 
   async syncDirectory(path: string): Promise<void> {

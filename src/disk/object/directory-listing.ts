@@ -58,7 +58,7 @@ export class DirectoryListing {
   #vanished = 0;
 
   constructor(
-    private readonly held: Pick<HeldDirectory, 'names' | 'size' | 'checkReadable'>,
+    private readonly held: Pick<HeldDirectory, 'names' | 'stat' | 'checkReadable'>,
     private readonly clock: Clock,
   ) {}
 
@@ -108,26 +108,26 @@ export class DirectoryListing {
       const at = indexOf(names, from);
       const batch = names.slice(at, at + BATCH_NAMES).filter((name) => name.startsWith(start));
       if (batch.length === 0) return;
-      for (const [name, bytes] of await Promise.all(batch.map(async (each) => [each, await this.#size(folder + each)] as const))) {
+      for (const [name, found] of await Promise.all(batch.map(async (each) => [each, await this.#stat(folder + each)] as const))) {
         const key = folder + name;
-        if (bytes === 'directory' && !delimited) yield* this.#walk(`${key}/`, '', name === last ? after : '', false);
-        else if (name !== last && bytes !== 'vanished') yield bytes === 'directory' ? { key: `${key}/`, bytes: 0 } : { key, bytes };
+        if (found === 'directory' && !delimited) yield* this.#walk(`${key}/`, '', name === last ? after : '', false);
+        else if (name !== last && found !== 'vanished') yield found === 'directory' ? { key: `${key}/`, bytes: 0 } : { key, ...found };
         from = `${name}\0`;
       }
     }
   }
 
   /** A file that cannot be opened, or is no regular file, is listed as empty, so that it costs only itself. */
-  async #size(key: string): Promise<number | 'directory' | 'vanished'> {
+  async #stat(key: string): Promise<Omit<ListedObject, 'key'> | 'directory' | 'vanished'> {
     try {
-      return await this.held.size(key);
+      return await this.held.stat(key);
     } catch (thrown) {
       const { code } = asOperatingError(thrown);
       if (code === 'EISDIR') return 'directory';
-      if (code === 'ELOOP' || code === 'EINVAL') return 0;
+      if (code === 'ELOOP' || code === 'EINVAL') return { bytes: 0 };
       if (code !== 'ENOENT' && !isUnreadable(thrown)) throw thrown;
       await this.held.checkReadable();
-      if (code !== 'ENOENT') return 0;
+      if (code !== 'ENOENT') return { bytes: 0 };
       this.#vanished++;
       return 'vanished';
     }

@@ -70,6 +70,8 @@ export interface IncomingOptions {
   readonly accounts?: Buffer | undefined;
   /** Quotas, classes and the like, in any encoding. */
   readonly definitions?: Buffer | undefined;
+  /** Takes the place of PREFIX_PACKS. */
+  readonly prefixPacks?: number;
 }
 
 export interface Expired {

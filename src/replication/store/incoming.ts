@@ -108,6 +108,8 @@ class StoreIncoming implements Incoming<Point> {
   #saved: { readonly atMs: number; readonly position: Position; readonly packs: number };
   #fullPacks = 0;
   #merges = 0;
+  /** The numbers that the packs have had after `run`. Each is that of a checkpoint. */
+  readonly #laterRuns: number[] = [];
   /** False after a failure, which may have left a change half applied, and after `finish`. */
   #isOpen = true;
 
@@ -307,6 +309,8 @@ class StoreIncoming implements Incoming<Point> {
   async #append(changed: Partial<LogRecord>): Promise<void> {
     await this.store.log.append(this.#last, { ...this.begun.record, ...changed });
     this.#last++;
+    if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS))
+      this.#laterRuns.push((this.#data.run = this.#last));
   }
 
   async finish(onProgress?: (fraction: number) => void): Promise<Point> {
@@ -349,7 +353,9 @@ class StoreIncoming implements Incoming<Point> {
   async #confirmPacks(): Promise<void> {
     const { objects } = this.store;
     const prefix = runPrefix(this.begun.checkpoint.run);
-    if ((await bytesUnder(objects, prefix)) - this.begun.foundBytes >= this.#data.uploadedBytes + this.#treePacks.uploadedBytes) return;
+    let listedBytes = (await bytesUnder(objects, prefix)) - this.begun.foundBytes;
+    for (const run of this.#laterRuns) listedBytes += await bytesUnder(objects, runPrefix(run));
+    if (listedBytes >= this.#data.uploadedBytes + this.#treePacks.uploadedBytes) return;
     // The sweep of another writer is the likelier cause.
     await this.store.log.assertLast(this.#last);
     throw objects.unlisted(`a pack in ${prefix}`);

@@ -119,6 +119,15 @@ t.test('a transfer that was killed continues within a large file', async (t) => 
   t.strictSame(await restored(store, point), { large: digestOf(content) });
 });
 
+t.test('a long transfer spreads its packs over several prefixes', async (t) => {
+  const backup = await TestBackup.create();
+  const [store, content] = [await backup.open(), noise(1, 4 * PACK_BYTES)];
+  const point = await pump(store, senderOf(transferOf('one'), [top(), ...file(2, 'large', content)]), { prefixPacks: 1 });
+  await store.expire([], { isThorough: true });
+  t.ok(new Set(backup.bucket.keys('packs/').map((key) => key.split('/')[1])).size > 1);
+  t.strictSame(await restored(store, point), { large: digestOf(content) });
+});
+
 t.test('another transfer discards an interrupted one, and frees its space', async (t) => {
   const backup = await TestBackup.create();
   const store = await backup.open();

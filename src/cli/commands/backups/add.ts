@@ -85,9 +85,12 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
     '--path <DIR>': 'copy only this directory; the default is the entire pool',
     '--every <DURATION>': { about: 'run it at this interval, such as 1h; by default it runs only on request', parse: parseEvery },
     '--keep <COUNTS>': { about: 'the points to keep, such as hourly=24,daily=30; the default is all', parse: parseKeep },
-    '--parity <PERCENT>': { about: 'the parity with which a store repairs itself: 0 to 50, or off; the default is 5', parse: parseParity },
+    '--parity <PERCENT>': {
+      about: 'the parity with which a store repairs itself: 5 to 50 in steps of 5, or off; the default is 5',
+      parse: parseParity,
+    },
     '--verify-every <DURATION>': {
-      about: 'the time in which runs read a whole store back, or off; the default is 30d',
+      about: 'the time in which runs read the whole backup back, or off; the default is 30d',
       parse: parseVerifyEvery,
     },
     ...LIMIT,

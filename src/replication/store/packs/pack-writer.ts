@@ -135,7 +135,8 @@ export class PackWriter {
 
   constructor(
     private readonly store: Destination & { readonly sealer: Sealer; readonly random: Random },
-    private readonly run: number,
+    /** New packs get this number. */
+    public run: number,
     private readonly frameBytes: number,
     private readonly copies = 1,
   ) {}
