@@ -5,6 +5,7 @@ import { type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import type { ReplicaRow, TreeState } from '../../index/schema/replica-rows.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
+import { PRESENT_FILES } from '../api/present-files.js';
 import type { KeptState, ReceiveOptions } from '../api/replicas.js';
 import type { Snapshot } from '../api/snapshots.js';
 import { DIRECTORY_DEPTH_MAX } from '../limits.js';
@@ -111,6 +112,9 @@ function admitToReplica(
     );
   const isLater = target.createdSeconds > holds.state.createdSeconds && !states.some(({ state }) => state.id === target.id);
   if (transfer.base === undefined && isLater) return { discards: true };
+  // No sender can continue from its present files. Changes since an earlier state can do nothing that a whole copy could not.
+  const followsPresent = holds.state.name === PRESENT_FILES && holds.source === transfer.source && holds.path === transfer.path;
+  if (followsPresent && base !== undefined && isLater) return { base, discards: true };
   const what = transfer.base === undefined ? `holds ${describe(target)}` : `continues from ${describe(transfer.base)}`;
   return refuse(
     'ESTALE',

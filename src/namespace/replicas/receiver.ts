@@ -156,6 +156,7 @@ async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found:
 
 export class Receiver implements Incoming<Received> {
   readonly position: Position;
+  readonly takesShares = true;
   readonly #spool: SpoolWriter;
   /** The inodes that the changes so far add, less those that they remove. */
   #inodes = 0;

@@ -8,6 +8,7 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Transfer } from '../../index/schema/replica-rows.js';
+import { PRESENT_FILES } from '../../namespace/api/present-files.js';
 import type { KeptState, Outgoing, PoolOutgoing } from '../../namespace/api/replicas.js';
 import { isSamePosition, START } from '../../namespace/api/tree-changes.js';
 import { barriersAbove } from '../../namespace/replicas/tree-settings.js';
@@ -116,7 +117,11 @@ export class ServedSession {
       return this.#answer({ transfer: outgoing.transfer, ...(await this.#surroundings(path, request)) });
     }
     this.#result.downloads++;
-    await writeStream({ ...(this.#opened ?? unexpected()), from: request.from }, (pieces) => this.#channel.sendData(pieces), this.work);
+    await writeStream(
+      { ...(this.#opened ?? unexpected()), from: request.from, takesShares: request.takesShares },
+      (pieces) => this.#channel.sendData(pieces),
+      this.work,
+    );
   }
 
   #refuseIfConfined(what: string): void {
@@ -139,7 +144,13 @@ export class ServedSession {
     // In this order, a state that is being published appears in at least one of the two.
     const { holds, receipt } = (await site.replicas.at(stored(path))) ?? {};
     const states = (await site.states(path)).map(({ state, snapshot, isReceived }) => ({ state, snapshot: snapshot.name, isReceived }));
-    return { states, holds: holds?.state, interrupted: receipt?.transfer, readsFiles: true };
+    return {
+      states,
+      holds: holds?.state,
+      interrupted: receipt?.transfer,
+      readsFiles: true,
+      takesEarlierBase: holds?.state.name === PRESENT_FILES,
+    };
   }
 
   async #receive(path: readonly string[], { transfer, force, ...request }: RequestOf<'receive'>): Promise<protocol.Published> {
@@ -163,7 +174,7 @@ export class ServedSession {
     });
     this.#isInStream = true;
     try {
-      await this.#answer({ position: incoming.position });
+      await this.#answer({ position: incoming.position, takesShares: incoming.takesShares });
       const header = await reader.header();
       if (header.transfer.target.id !== transfer.target.id || !isSamePosition(header.from, incoming.position)) unexpected();
     } catch (thrown) {
@@ -240,7 +251,7 @@ export class ServedSession {
     let [readBytes, lostBytes] = [0, 0];
     this.work.gauge.begin('checking');
     try {
-      await readChanges(outgoing, { position: START, copiesData: true }, this.work, (changes) => {
+      await readChanges(outgoing, { position: START, copiesData: true, takesShares: true }, this.work, (changes) => {
         for (const change of changes)
           if (change.kind === 'data') readBytes += change.bytes;
           else if (change.kind === 'lost') lostBytes += change.bytes;

@@ -53,8 +53,8 @@ export class SshTarget implements Target {
     const { holds, interrupted, ...remote } = await this.#session.hello();
     const ours = new Map(states.map((kept) => [kept.state.id, kept]));
     const common = remote.states.findLast(({ state }) => ours.has(state.id))?.state;
-    // Only force takes a replica back to an earlier state. Without its present one, it gets the whole tree.
-    const base = holds === undefined || (force && !ours.has(holds.id)) ? common : holds;
+    // Unless the replica may return to an earlier state, it gets the whole tree if this pool lacks its present one.
+    const base = holds === undefined || ((force || remote.takesEarlierBase === true) && !ours.has(holds.id)) ? common : holds;
     return { base: base && ours.get(base.id), interrupted };
   }
 

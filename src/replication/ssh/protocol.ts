@@ -27,7 +27,7 @@ export const requestSchema = v.variant('kind', [
     definitions: v.optional(text),
   }),
   v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag }),
-  v.object({ kind: v.literal('send'), from: positionSchema }),
+  v.object({ kind: v.literal('send'), from: positionSchema, takesShares: v.optional(flag) }),
   v.object({ kind: v.literal('check'), state: uuid }),
   v.object({ kind: v.literal('read'), state: uuid, file: missingFileSchema }),
   v.object({ kind: v.literal('ping') }),
@@ -52,10 +52,12 @@ export const helloSchema = v.object({
   interrupted: v.optional(transferSchema),
   /** The request `read` is known. */
   readsFiles: v.optional(flag),
+  /** The source has sent that state without a snapshot, so the replica takes changes since an earlier one. */
+  takesEarlierBase: v.optional(flag),
 });
 export type Hello = Infer<typeof helloSchema>;
 
-export const readySchema = v.object({ position: positionSchema });
+export const readySchema = v.object({ position: positionSchema, takesShares: v.optional(flag) });
 /** An earlier release does not tell which files a state lacks. */
 const missing = v.optional(missingFilesSchema);
 export const publishedSchema = v.object({ expired: whole, notes: sentences, missing });

@@ -55,15 +55,16 @@ export class Session {
   }
 
   async incoming(request: Receive, accounts: Buffer | undefined): Promise<Incoming<protocol.Published>> {
-    const { position } = await this.#ask({ kind: 'receive', ...request }, protocol.readySchema);
+    const { position, takesShares } = await this.#ask({ kind: 'receive', ...request }, protocol.readySchema);
     const writer = new StreamWriter();
     this.#isUploading = true;
     // A refusal may come at any time, and the other machine then reads no more.
     const published = this.#answer(protocol.publishedSchema);
     published.catch((thrown: unknown) => this.#channel.output.fail(asOperatingError(thrown)));
-    await this.#upload(writer.header({ transfer: request.transfer, from: position }));
+    await this.#upload(writer.header({ transfer: request.transfer, from: position }, takesShares));
     return {
       position,
+      takesShares,
       add: (changes) => this.#upload(writer.changes(changes)),
       finish: async () => {
         await this.#upload(writer.end(accounts));
@@ -83,15 +84,15 @@ export class Session {
   ): Promise<Outgoing & protocol.Opened & { readonly accounts: Buffer | undefined }> {
     const { transfer, ...more } = await this.#ask({ kind: 'open', state, path, accounts }, protocol.openedSchema);
     const reader = new StreamReader({ next: async () => ({ value: await this.#download() }) });
-    const start = (from: Position): Promise<void> => this.#channel.send({ kind: 'send', from });
+    const start = (from: Position, takesShares: boolean): Promise<void> => this.#channel.send({ kind: 'send', from, takesShares });
     return {
       transfer,
       ...more,
       get accounts() {
         return reader.accounts;
       },
-      async *changes(from = START): AsyncGenerator<Change[], void, undefined> {
-        await start(from);
+      async *changes(from = START, _mayReuse = false, mayShare = false): AsyncGenerator<Change[], void, undefined> {
+        await start(from, mayShare);
         const header = await reader.header();
         if (header.transfer.target.id !== transfer.target.id || !isSamePosition(header.from, from)) unexpected();
         yield* reader.changes();

@@ -26,7 +26,7 @@ t.test('a run on request copies the present files, and later runs keep working',
 
   nas.pool.log.writable = true;
   await nas.write('later');
-  await nas.copy();
+  t.match(await nas.copy(), { is_full: false });
   t.same(await vault.tree('copy'), await nas.tree());
   t.equal(nas.snapshots.length, 1);
   await nas.stop();

@@ -8,6 +8,7 @@ import { pump } from '../../../src/replication/pump.js';
 import { Channel } from '../../../src/replication/ssh/channel.js';
 import { replySchema } from '../../../src/replication/ssh/protocol.js';
 import { Session } from '../../../src/replication/ssh/session.js';
+import { dedup } from '../../namespace/dedup/fixture.js';
 import { ROOT, root, type Test } from '../../namespace/fixture.js';
 import { DAY_MS, type Machine, pair } from './machines.js';
 
@@ -110,4 +111,12 @@ t.test('a flood of states with forged times and names displaces no earlier perio
   await world.pass(DAY_MS);
   await forge(nas, vault, {});
   t.same(vault.snapshots.slice(0, -1), history.slice(1), "the receiver's next day displaces one");
+});
+
+t.test('shared data crosses the link once', async (t) => {
+  const { nas, vault } = await pair(t);
+  for (const name of ['a', 'b', 'c']) await nas.write(name, 200_000);
+  await dedup(nas.pool);
+  t.ok((await nas.copy()).sent_bytes < 250_000);
+  t.same(await vault.tree('copy'), await nas.tree());
 });
