@@ -9,7 +9,7 @@
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
-import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { allSettled, asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
 import { BLOB_BYTES_MAX, KiB } from '../../base/limits.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
