@@ -376,7 +376,7 @@ export interface Operations {
       /** This field and the next are null while the pool is closed, and if they cannot be read. */
       backups?: ReadonlyArray<{
         name: string;
-        /** An ssh:// or s3:// address. It holds no secret. */
+        /** A directory, or an ssh:// or s3:// address. It holds no secret. */
         target: string;
         /** The directory that is copied, from the root of the pool. */
         path: string;
@@ -386,6 +386,7 @@ export interface Operations {
         keep: string | null;
         limit_bytes_per_second: number | null;
         created_at: number;
+        /** The newest copy that was found complete. */
         last_good: {
           /** The time of the snapshot that was copied. */
           at: number;
@@ -395,7 +396,7 @@ export interface Operations {
           /** False for an incremental copy. */
           is_full: boolean;
         } | null;
-        /** It is null unless the last run failed. */
+        /** It is null unless the last run or check failed. */
         last_failure: {
           at: number;
           code: string;
@@ -412,7 +413,31 @@ export interface Operations {
           /** The part of this step that is done, from 0 to 1. */
           fraction: number | null;
           seconds_left: number | null;
+          /** The failure after which the transfer is trying again. */
+          retrying?: string;
         } | null;
+        damage?: {
+          /** The time of the run or the check that has found it. */
+          at: number;
+          /** The last copy does not restore completely. */
+          newest: boolean;
+          /** The number of files that it lacks, if that is known. */
+          files: number | null;
+          /** The points that do not restore completely. */
+          points: ReadonlyArray<string>;
+          /** The objects of a store whose repair has failed. */
+          unrepaired_objects: number;
+        } | null;
+        /** The settings of the bucket that could destroy the backup. */
+        risks?: ReadonlyArray<{
+          /** False if the setting cannot be read. */
+          certain: boolean;
+          message: string;
+        }>;
+        /** When the whole backup was last read back. */
+        verified_at?: number | null;
+        /** The period in which the runs read it all, or null. */
+        verify_every_seconds?: number | null;
       }> | null;
       replicas?: ReadonlyArray<{
         /** The read-only directory, from the root of the pool. */
@@ -1441,6 +1466,12 @@ export interface Operations {
     request: {
       /** The default is false. */
       givenUp?: boolean;
+      /** The last file of the previous page. */
+      after?: {
+        ino: number;
+        /** The id of the snapshot that holds it. */
+        snapshot?: number;
+      };
     };
     answer: {
       files: ReadonlyArray<{
@@ -1473,6 +1504,121 @@ export interface Operations {
       bytes: number;
       /** What proves that these are the original bytes. */
       verified_by: ReadonlyArray<"etag" | "checksum" | "shard-digests">;
+    };
+  };
+  /** Put back all lost data that a backup has. */
+  'lost-from-backup': {
+    request: {
+      /** A backup of this pool. */
+      name: string;
+      /** The default is false. */
+      unverified?: boolean;
+    };
+    answer: {
+      progress: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
+      };
+      done: boolean;
+      /** It is null until the work is done, and then has the field of its kind. */
+      outcome: {
+        sent?: {
+          snapshot: string;
+          since: string | null;
+          path: string;
+          sent_bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+        };
+        received?: {
+          into: string;
+          /** The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy. */
+          snapshot: string;
+          /** The time of the sender's snapshot. */
+          state_at: number;
+          is_full: boolean;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        ran?: {
+          snapshot: string;
+          at: number;
+          sent_bytes: number;
+          is_full: boolean;
+          /** The run has first completed an interrupted transfer. */
+          resumed: boolean;
+          expired_points: number;
+          repaired_objects?: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        checked?: {
+          /** The number of points that were checked. */
+          points: number;
+          read_bytes: number;
+          /** It is empty if they all restore. */
+          problems: ReadonlyArray<string>;
+          repaired_objects?: number;
+          /** The newest few name their files. */
+          damaged_points?: ReadonlyArray<{
+            point: string;
+            /** It is absent if no file lacks anything. */
+            incomplete?: {
+              count: number;
+              /** A long list is cut off. */
+              paths: ReadonlyArray<string>;
+            };
+          }>;
+          notes?: ReadonlyArray<string>;
+        };
+        forgot?: {
+          removed_points: number;
+          notes: ReadonlyArray<string>;
+        };
+        put_back?: {
+          /** The files that are whole again. */
+          files: number;
+          bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        served?: {
+          /** The snapshots that hold the new states. */
+          received: ReadonlyArray<string>;
+          expired_points: number;
+          downloads: number;
+        };
+      } | null;
     };
   };
   /** Give up the lost data of files. */
@@ -2122,7 +2268,7 @@ export interface Operations {
     answer: {
       backups: ReadonlyArray<{
         name: string;
-        /** An ssh:// or s3:// address. It holds no secret. */
+        /** A directory, or an ssh:// or s3:// address. It holds no secret. */
         target: string;
         /** The directory that is copied, from the root of the pool. */
         path: string;
@@ -2132,6 +2278,7 @@ export interface Operations {
         keep: string | null;
         limit_bytes_per_second: number | null;
         created_at: number;
+        /** The newest copy that was found complete. */
         last_good: {
           /** The time of the snapshot that was copied. */
           at: number;
@@ -2141,7 +2288,7 @@ export interface Operations {
           /** False for an incremental copy. */
           is_full: boolean;
         } | null;
-        /** It is null unless the last run failed. */
+        /** It is null unless the last run or check failed. */
         last_failure: {
           at: number;
           code: string;
@@ -2158,7 +2305,31 @@ export interface Operations {
           /** The part of this step that is done, from 0 to 1. */
           fraction: number | null;
           seconds_left: number | null;
+          /** The failure after which the transfer is trying again. */
+          retrying?: string;
         } | null;
+        damage?: {
+          /** The time of the run or the check that has found it. */
+          at: number;
+          /** The last copy does not restore completely. */
+          newest: boolean;
+          /** The number of files that it lacks, if that is known. */
+          files: number | null;
+          /** The points that do not restore completely. */
+          points: ReadonlyArray<string>;
+          /** The objects of a store whose repair has failed. */
+          unrepaired_objects: number;
+        } | null;
+        /** The settings of the bucket that could destroy the backup. */
+        risks?: ReadonlyArray<{
+          /** False if the setting cannot be read. */
+          certain: boolean;
+          message: string;
+        }>;
+        /** When the whole backup was last read back. */
+        verified_at?: number | null;
+        /** The period in which the runs read it all, or null. */
+        verify_every_seconds?: number | null;
       }>;
       replicas: ReadonlyArray<{
         /** The read-only directory, from the root of the pool. */
@@ -2181,7 +2352,7 @@ export interface Operations {
   /** Read the header of a store, from which the command derives the store's key. */
   'backup-header': {
     request: {
-      /** ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
+      /** /DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
       address: string;
       /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
       credentials?: {
@@ -2191,7 +2362,7 @@ export interface Operations {
       };
     };
     answer: {
-      /** It is null if the prefix is empty. */
+      /** It is null if the place is empty, or is a directory that does not exist yet. */
       header: {
         format: "ostraka-backup";
         version: number;
@@ -2216,12 +2387,24 @@ export interface Operations {
   'backup-add': {
     request: {
       name: string;
-      /** ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
+      /** /DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
       address: string;
       /** What opens a store. The command derives it from the header and the key of the backup. */
       key?: {
         store: string;
         master?: string;
+        slot?: {
+          number: number;
+          kind: "passphrase" | "key-file" | "recovery";
+          created: string;
+          argon2id?: {
+            memoryKiB: number;
+            passes: number;
+            lanes: number;
+          };
+          salt: string;
+          wrapped: string;
+        };
       };
       /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
       credentials?: {
@@ -2271,12 +2454,16 @@ export interface Operations {
       accounts?: boolean;
       /** `keep` also applies to the points that other pools have written to the store. The default is false. */
       expireOthers?: boolean;
+      /** The parity of new packs in a store, in percent. The default is 5, and 0 is none. */
+      parity?: number;
+      /** The seconds in which runs read the whole backup back. The default is 30 days, and 0 is never. */
+      verifyEvery?: number;
       /** The default is false. */
       replace?: boolean;
     };
     answer: {
       name: string;
-      /** An ssh:// or s3:// address. It holds no secret. */
+      /** A directory, or an ssh:// or s3:// address. It holds no secret. */
       target: string;
       /** The directory that is copied, from the root of the pool. */
       path: string;
@@ -2286,6 +2473,7 @@ export interface Operations {
       keep: string | null;
       limit_bytes_per_second: number | null;
       created_at: number;
+      /** The newest copy that was found complete. */
       last_good: {
         /** The time of the snapshot that was copied. */
         at: number;
@@ -2295,7 +2483,7 @@ export interface Operations {
         /** False for an incremental copy. */
         is_full: boolean;
       } | null;
-      /** It is null unless the last run failed. */
+      /** It is null unless the last run or check failed. */
       last_failure: {
         at: number;
         code: string;
@@ -2312,7 +2500,100 @@ export interface Operations {
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
         seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
       } | null;
+      damage?: {
+        /** The time of the run or the check that has found it. */
+        at: number;
+        /** The last copy does not restore completely. */
+        newest: boolean;
+        /** The number of files that it lacks, if that is known. */
+        files: number | null;
+        /** The points that do not restore completely. */
+        points: ReadonlyArray<string>;
+        /** The objects of a store whose repair has failed. */
+        unrepaired_objects: number;
+      } | null;
+      /** The settings of the bucket that could destroy the backup. */
+      risks?: ReadonlyArray<{
+        /** False if the setting cannot be read. */
+        certain: boolean;
+        message: string;
+      }>;
+      /** When the whole backup was last read back. */
+      verified_at?: number | null;
+      /** The period in which the runs read it all, or null. */
+      verify_every_seconds?: number | null;
+      warnings?: ReadonlyArray<string>;
+      recovery?: {
+        address: string;
+        /** The directory that is copied. */
+        path: string;
+        /** It is null if the backup has no key. */
+        key_fingerprint: string | null;
+        accounts: boolean;
+        pool_is_encrypted: boolean;
+        /** What the backup needs of the daemon's environment. The value of a secret is null. */
+        variables: ReadonlyArray<{
+          name: string;
+          value: string | null;
+        }>;
+      };
+    };
+  };
+  /** Return what a new machine must know to restore a backup. */
+  'backup-sheet': {
+    request: {
+      name: string;
+    };
+    answer: {
+      address: string;
+      /** The directory that is copied. */
+      path: string;
+      /** It is null if the backup has no key. */
+      key_fingerprint: string | null;
+      accounts: boolean;
+      pool_is_encrypted: boolean;
+      /** What the backup needs of the daemon's environment. The value of a secret is null. */
+      variables: ReadonlyArray<{
+        name: string;
+        value: string | null;
+      }>;
+    };
+  };
+  /** Replace the key that opens a backup's store. */
+  'backup-change-key': {
+    request: {
+      name: string;
+      /** The command derives it from the new key. */
+      slotKey: {
+        argon2id?: {
+          memoryKiB: number;
+          passes: number;
+          lanes: number;
+        };
+        salt: string;
+        key: string;
+      };
+    };
+    answer: {
+      recovery: {
+        address: string;
+        /** The directory that is copied. */
+        path: string;
+        /** It is null if the backup has no key. */
+        key_fingerprint: string | null;
+        accounts: boolean;
+        pool_is_encrypted: boolean;
+        /** What the backup needs of the daemon's environment. The value of a secret is null. */
+        variables: ReadonlyArray<{
+          name: string;
+          value: string | null;
+        }>;
+      };
+      /** The store has not let an earlier header be deleted. Later runs try again. */
+      old_key_opens: boolean;
     };
   };
   /** Remove a backup and its snapshots, and leave its target as it is. */
@@ -2347,6 +2628,10 @@ export interface Operations {
         bytes: number | null;
         added_bytes: number | null;
         files: number | null;
+        /** The id of the pool that has written it to a store. */
+        pool?: string | null;
+        /** Whether the backup's last check has found it incomplete. */
+        damaged?: boolean;
       }>;
       /** The `from` of the next page. */
       next: number | null;
@@ -2369,6 +2654,8 @@ export interface Operations {
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
         seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
       };
       done: boolean;
       /** It is null until the work is done, and then has the field of its kind. */
@@ -2378,14 +2665,26 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
         };
         received?: {
           into: string;
-          /** The snapshot of this pool that holds the new state. */
+          /** The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy. */
           snapshot: string;
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2397,6 +2696,13 @@ export interface Operations {
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
           expired_points: number;
+          repaired_objects?: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2406,6 +2712,35 @@ export interface Operations {
           read_bytes: number;
           /** It is empty if they all restore. */
           problems: ReadonlyArray<string>;
+          repaired_objects?: number;
+          /** The newest few name their files. */
+          damaged_points?: ReadonlyArray<{
+            point: string;
+            /** It is absent if no file lacks anything. */
+            incomplete?: {
+              count: number;
+              /** A long list is cut off. */
+              paths: ReadonlyArray<string>;
+            };
+          }>;
+          notes?: ReadonlyArray<string>;
+        };
+        forgot?: {
+          removed_points: number;
+          notes: ReadonlyArray<string>;
+        };
+        put_back?: {
+          /** The files that are whole again. */
+          files: number;
+          bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
         };
         served?: {
           /** The snapshots that hold the new states. */
@@ -2435,6 +2770,8 @@ export interface Operations {
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
         seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
       };
       done: boolean;
       /** It is null until the work is done, and then has the field of its kind. */
@@ -2444,14 +2781,26 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
         };
         received?: {
           into: string;
-          /** The snapshot of this pool that holds the new state. */
+          /** The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy. */
           snapshot: string;
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2463,6 +2812,13 @@ export interface Operations {
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
           expired_points: number;
+          repaired_objects?: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2472,6 +2828,149 @@ export interface Operations {
           read_bytes: number;
           /** It is empty if they all restore. */
           problems: ReadonlyArray<string>;
+          repaired_objects?: number;
+          /** The newest few name their files. */
+          damaged_points?: ReadonlyArray<{
+            point: string;
+            /** It is absent if no file lacks anything. */
+            incomplete?: {
+              count: number;
+              /** A long list is cut off. */
+              paths: ReadonlyArray<string>;
+            };
+          }>;
+          notes?: ReadonlyArray<string>;
+        };
+        forgot?: {
+          removed_points: number;
+          notes: ReadonlyArray<string>;
+        };
+        put_back?: {
+          /** The files that are whole again. */
+          files: number;
+          bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        served?: {
+          /** The snapshots that hold the new states. */
+          received: ReadonlyArray<string>;
+          expired_points: number;
+          downloads: number;
+        };
+      } | null;
+    };
+  };
+  /** Remove points in time from a backup's store. */
+  'backup-forget': {
+    request: {
+      name: string;
+      /** Their numbers, or `damaged` for those that do not restore completely. */
+      points: ReadonlyArray<string> | "damaged";
+    };
+    answer: {
+      progress: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
+      };
+      done: boolean;
+      /** It is null until the work is done, and then has the field of its kind. */
+      outcome: {
+        sent?: {
+          snapshot: string;
+          since: string | null;
+          path: string;
+          sent_bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+        };
+        received?: {
+          into: string;
+          /** The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy. */
+          snapshot: string;
+          /** The time of the sender's snapshot. */
+          state_at: number;
+          is_full: boolean;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        ran?: {
+          snapshot: string;
+          at: number;
+          sent_bytes: number;
+          is_full: boolean;
+          /** The run has first completed an interrupted transfer. */
+          resumed: boolean;
+          expired_points: number;
+          repaired_objects?: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
+        };
+        checked?: {
+          /** The number of points that were checked. */
+          points: number;
+          read_bytes: number;
+          /** It is empty if they all restore. */
+          problems: ReadonlyArray<string>;
+          repaired_objects?: number;
+          /** The newest few name their files. */
+          damaged_points?: ReadonlyArray<{
+            point: string;
+            /** It is absent if no file lacks anything. */
+            incomplete?: {
+              count: number;
+              /** A long list is cut off. */
+              paths: ReadonlyArray<string>;
+            };
+          }>;
+          notes?: ReadonlyArray<string>;
+        };
+        forgot?: {
+          removed_points: number;
+          notes: ReadonlyArray<string>;
+        };
+        put_back?: {
+          /** The files that are whole again. */
+          files: number;
+          bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
         };
         served?: {
           /** The snapshots that hold the new states. */
@@ -2487,12 +2986,24 @@ export interface Operations {
     request: {
       /** A backup of this pool, in place of `address`, `key` and `credentials`. */
       name?: string;
-      /** ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
+      /** /DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
       address?: string;
       /** What opens a store. The command derives it from the header and the key of the backup. */
       key?: {
         store: string;
         master?: string;
+        slot?: {
+          number: number;
+          kind: "passphrase" | "key-file" | "recovery";
+          created: string;
+          argon2id?: {
+            memoryKiB: number;
+            passes: number;
+            lanes: number;
+          };
+          salt: string;
+          wrapped: string;
+        };
       };
       /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
       credentials?: {
@@ -2508,10 +3019,14 @@ export interface Operations {
       accounts?: boolean;
       /** A directory or a file, from the top of the tree that was copied. The default is "/". */
       path?: string;
+      /** Brings back locks, buckets, versions and permissions as they were, wherever the files go. */
+      exact?: boolean;
       /** Seconds since 1970. The default is the newest point. */
       at?: number;
       /** A point as `backup-points` names it. */
       point?: string;
+      /** The start of the id of the pool whose points count. With `name`, the default is this pool. */
+      source?: string;
     };
     answer: {
       progress: {
@@ -2523,6 +3038,8 @@ export interface Operations {
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
         seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
       };
       done: boolean;
       /** It is null until the work is done, and then has the field of its kind. */
@@ -2532,14 +3049,26 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
         };
         received?: {
           into: string;
-          /** The snapshot of this pool that holds the new state. */
+          /** The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy. */
           snapshot: string;
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2551,6 +3080,13 @@ export interface Operations {
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
           expired_points: number;
+          repaired_objects?: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2560,6 +3096,35 @@ export interface Operations {
           read_bytes: number;
           /** It is empty if they all restore. */
           problems: ReadonlyArray<string>;
+          repaired_objects?: number;
+          /** The newest few name their files. */
+          damaged_points?: ReadonlyArray<{
+            point: string;
+            /** It is absent if no file lacks anything. */
+            incomplete?: {
+              count: number;
+              /** A long list is cut off. */
+              paths: ReadonlyArray<string>;
+            };
+          }>;
+          notes?: ReadonlyArray<string>;
+        };
+        forgot?: {
+          removed_points: number;
+          notes: ReadonlyArray<string>;
+        };
+        put_back?: {
+          /** The files that are whole again. */
+          files: number;
+          bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
         };
         served?: {
           /** The snapshots that hold the new states. */
@@ -2572,7 +3137,10 @@ export interface Operations {
   };
   /** Fetch the progress or the outcome of a run, a check or a restore. */
   'backup-more': {
-    request: Record<string, never>;
+    request: {
+      /** Returns an outcome that lacks some files, which is otherwise an error. */
+      incomplete?: boolean;
+    };
     answer: {
       progress: {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
@@ -2583,6 +3151,8 @@ export interface Operations {
         /** The part of this step that is done, from 0 to 1. */
         fraction: number | null;
         seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
       };
       done: boolean;
       /** It is null until the work is done, and then has the field of its kind. */
@@ -2592,14 +3162,26 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
         };
         received?: {
           into: string;
-          /** The snapshot of this pool that holds the new state. */
+          /** The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy. */
           snapshot: string;
           /** The time of the sender's snapshot. */
           state_at: number;
           is_full: boolean;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2611,6 +3193,13 @@ export interface Operations {
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
           expired_points: number;
+          repaired_objects?: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2620,6 +3209,35 @@ export interface Operations {
           read_bytes: number;
           /** It is empty if they all restore. */
           problems: ReadonlyArray<string>;
+          repaired_objects?: number;
+          /** The newest few name their files. */
+          damaged_points?: ReadonlyArray<{
+            point: string;
+            /** It is absent if no file lacks anything. */
+            incomplete?: {
+              count: number;
+              /** A long list is cut off. */
+              paths: ReadonlyArray<string>;
+            };
+          }>;
+          notes?: ReadonlyArray<string>;
+        };
+        forgot?: {
+          removed_points: number;
+          notes: ReadonlyArray<string>;
+        };
+        put_back?: {
+          /** The files that are whole again. */
+          files: number;
+          bytes: number;
+          /** It is absent if no file lacks anything. */
+          incomplete?: {
+            count: number;
+            /** A long list is cut off. */
+            paths: ReadonlyArray<string>;
+          };
+          /** What the copy lacks, or what was left undone. */
+          notes: ReadonlyArray<string>;
         };
         served?: {
           /** The snapshots that hold the new states. */
@@ -2636,7 +3254,10 @@ export interface Operations {
       /** A path from the root of the pool. */
       path: string;
     };
-    answer: Record<string, never>;
+    answer: {
+      /** The buckets whose lifecycle rules now wait for `lifecycle-confirm`. */
+      held?: ReadonlyArray<string>;
+    };
   };
   /** Discard a directory's interrupted transfer. */
   'receive-abort': {
@@ -4194,6 +4815,8 @@ export interface Operations {
           DaysAfterInitiation?: number;
         };
       }>;
+      /** It is true while restored rules wait for `lifecycle-confirm`. */
+      held?: boolean;
       last_pass: {
         examined: number;
         /** Current versions that were deleted, noncurrent ones and delete markers that were removed. */
@@ -4265,6 +4888,76 @@ export interface Operations {
           DaysAfterInitiation?: number;
         };
       }>;
+      /** It is true while restored rules wait for `lifecycle-confirm`. */
+      held?: boolean;
+      last_pass: {
+        examined: number;
+        /** Current versions that were deleted, noncurrent ones and delete markers that were removed. */
+        expired: number;
+        removed: number;
+        removed_markers: number;
+        transitioned: number;
+        aborted: number;
+        failed: number;
+        ended_at: number;
+      } | null;
+    };
+  };
+  /** Let the held lifecycle rules of a bucket take effect. */
+  'lifecycle-confirm': {
+    request: {
+      bucket: string;
+    };
+    answer: {
+      bucket: string;
+      rules: ReadonlyArray<{
+        /** The default is "". */
+        ID?: string;
+        Status: "Enabled" | "Disabled";
+        Prefix?: string;
+        Filter?: {
+          Prefix?: string;
+          ObjectSizeGreaterThan?: number;
+          ObjectSizeLessThan?: number;
+          Tag?: {
+            Key: string;
+            Value: string;
+          };
+          And?: {
+            Prefix?: string;
+            ObjectSizeGreaterThan?: number;
+            ObjectSizeLessThan?: number;
+            Tags?: ReadonlyArray<{
+              Key: string;
+              Value: string;
+            }>;
+          };
+        };
+        Expiration?: {
+          Days?: number;
+          Date?: string;
+          ExpiredObjectDeleteMarker?: boolean;
+        };
+        Transitions?: ReadonlyArray<{
+          Days?: number;
+          Date?: string;
+          StorageClass: string;
+        }>;
+        NoncurrentVersionExpiration?: {
+          NoncurrentDays?: number;
+          NewerNoncurrentVersions?: number;
+        };
+        NoncurrentVersionTransitions?: ReadonlyArray<{
+          NoncurrentDays?: number;
+          NewerNoncurrentVersions?: number;
+          StorageClass: string;
+        }>;
+        AbortIncompleteMultipartUpload?: {
+          DaysAfterInitiation?: number;
+        };
+      }>;
+      /** It is true while restored rules wait for `lifecycle-confirm`. */
+      held?: boolean;
       last_pass: {
         examined: number;
         /** Current versions that were deleted, noncurrent ones and delete markers that were removed. */

@@ -1,4 +1,4 @@
-/** Runs the commands of docs/guides/backups.md on three machines, with a real sshd and MinIO. */
+/** Runs the commands of docs/guides/backups.md and restore.md on three machines, with a real sshd and MinIO. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -13,7 +13,8 @@ import { readSource } from '../../support/sources.js';
 import { digests, randomFile } from '../../support/tree.js';
 
 t.test('the guide leads from a first backup to a restore on a new machine', { skip: lacksSshd || lacksS3Program('minio') }, async (t) => {
-  const { text } = await readSource('docs/guides/backups.md');
+  const [copying, restoring] = [await readSource('docs/guides/backups.md'), await readSource('docs/guides/restore.md')];
+  const text = copying.text.replace('## To another pool', () => restoring.text);
   const blocks = [...text.matchAll(/^```sh\n# On (.*)\n([^]*?)^```/gm)];
   t.equal(blocks.length, text.match(/^```sh/gm)?.length, 'each block names its machine');
   const store = await TestStore.create(t, { kind: 'minio' });

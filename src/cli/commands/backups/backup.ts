@@ -137,7 +137,7 @@ back, define a backup from it to the source's directory.`,
   session.output.result({ pool: session.pool, path });
 });
 
-export const backup = noun('backup', "keep a copy in another machine's pool, or in an S3 store", {
+export const backup = noun('backup', "keep a copy in another machine's pool, an S3 store or a directory", {
   help: `
 A backup copies a pool or a directory, and afterwards only what has changed. It
 keeps points in time. The commands work whether the pool is mounted, served or
