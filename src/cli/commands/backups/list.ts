@@ -62,7 +62,11 @@ async function pointsAt(session: Session, address: string, file: string | undefi
   const credentials = ownCredentials(session, address);
   const { readStoreHeader } = await import('../../../replication/store/open-store.js');
   const key = await unlock(session, await readStoreHeader({ ...options, address, credentials }), file);
-  return withTarget({ address, credentials, key }, options, (target) => target.points());
+  return withTarget({ address, credentials, key }, options, async (target) => {
+    for (const point of (await target.unreadablePoints?.()) ?? [])
+      session.output.warning(`the record of point ${point} is missing or damaged.`);
+    return target.points();
+  });
 }
 
 function pointsOf(session: Session, name: string): Promise<PointReport[]> {
