@@ -7,7 +7,7 @@ import { keepSchema } from '../../pool/backups/definitions.js';
 import { pointReportSchema } from '../../pool/backups/results.js';
 import { stored } from '../../pool/backups/site.js';
 import { operation } from '../api/operation.js';
-import { directoryScope, namesOf, off, path, transfer } from './fields.js';
+import { namesOf, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
 import { setUpOperations } from './set-up.js';
@@ -99,7 +99,7 @@ const transferOperations = [
         return { forgot: { removed_points: expired, notes } };
       }),
   }),
-  ...restoreOperations.map((each) => Object.assign(each, { extraScope: directoryScope })),
+  ...restoreOperations,
   operation({
     name: 'backup-more',
     summary: 'Fetch the progress or the outcome of a run, a check or a restore',

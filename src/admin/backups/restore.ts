@@ -10,13 +10,14 @@ import { membersOf } from '../api/members.js';
 import { operation } from '../api/operation.js';
 import { SECONDS_MAX } from '../limits.js';
 import { TransferTask } from './transfer-task.js';
-import { address, credentials, key, limit, namesOf, off, path, transfer } from './fields.js';
+import { address, credentials, directoryScope, key, limit, namesOf, off, path, transfer } from './fields.js';
 
 export const restoreOperations = [
   operation({
     name: 'backup-restore',
     summary: 'Restore a point in time into a new directory',
     access: 'named',
+    extraScope: directoryScope,
     changes: true,
     request: {
       name: about('A backup of this pool, in place of `address`, `key` and `credentials`.', v.optional(text)),

@@ -5,7 +5,7 @@ import { MiB } from '../../../src/base/limits.js';
 import { describeTree, differences, randomFile } from '../../support/tree.js';
 import { isApplying, KINDS, Pair, reaches, skip, writeMany } from './rig.js';
 
-const FILE_BYTES = 48 * MiB;
+const FILE_BYTES = 96 * MiB;
 /** A test that has missed the publication tries again in another directory. */
 const ATTEMPTS_MAX = 8;
 
@@ -24,21 +24,22 @@ for (const kind of KINDS)
     const daemon = { kill: () => restorer.kill9(), start: () => restorer.mount() };
     const target = kind === 'ssh' ? { kill: () => other.kill9(), start: () => other.mount() } : pair.store;
 
-    await t.test('the daemon and then the target, while the data travels', async (t) => {
+    await t.test('the target and then the daemon, while the data travels', async (t) => {
       const before = await usedBytes();
-      for (const victim of [daemon, target]) {
-        const reached = await usedBytes();
-        const running = pair.restore('first', '--limit', '4M');
-        t.ok(await reaches(running, async () => (await usedBytes()) >= reached + 8 * MiB));
-        await victim.kill();
-        const { code, stderr } = await running;
-        t.comment(stderr);
-        t.not(code, 0);
-        await victim.start();
-        t.same(await readdir(restorer.at('first')), [], 'no file appears early');
-        await t.resolves(writeFile(restorer.at('first', 'new'), ''), 'the directory is writable');
-        await rm(restorer.at('first', 'new'));
-      }
+      const first = pair.restore('first', '--limit', '4M');
+      t.ok(await reaches(first, async () => (await usedBytes()) >= before + 8 * MiB));
+      await target.kill();
+      await target.start();
+      const reached = await usedBytes();
+      t.ok(await reaches(first, async () => (await usedBytes()) >= reached + 16 * MiB), 'the restore outlasts the restart of its target');
+      await daemon.kill();
+      const { code, stderr } = await first;
+      t.comment(stderr);
+      t.not(code, 0);
+      await daemon.start();
+      t.same(await readdir(restorer.at('first')), [], 'no file appears early');
+      await t.resolves(writeFile(restorer.at('first', 'new'), ''), 'the directory is writable');
+      await rm(restorer.at('first', 'new'));
       const kept = (await usedBytes()) - before;
       t.ok(kept >= 8 * MiB, `${kept} bytes are kept`);
       const running = pair.restore('first');

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
+import type { RunResult } from '../../../src/pool/backups/results.js';
 import { sleep, until, type TestPool } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 import { describeTree, randomFile } from '../../support/tree.js';
@@ -56,7 +57,7 @@ async function isIdle({ source, other, sshd }: Pair): Promise<void> {
   await until('the publication has ended', async () => !(await isApplying(other)), 120_000);
 }
 
-async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>): Promise<void> {
+async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>, outlasts: boolean): Promise<void> {
   const { source } = pair;
   const old = await describeTree(source.mountpoint);
   await randomFile(source.at('large'), FILE_BYTES);
@@ -65,13 +66,13 @@ async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>)
   const isFar = async (): Promise<boolean> => ((await copiesOf(source)).backups[0]?.running?.done_bytes ?? 0) >= 0.6 * FILE_BYTES;
   t.ok(await reaches(running, isFar));
   await strike();
-  const { code, stderr } = await running;
+  const { code, stdout, stderr } = await running;
   t.comment(stderr);
-  t.not(code, 0);
+  t.equal(code === 0, outlasts, 'the run goes on unless it is the victim');
   await isIdle(pair);
-  await pair.hasCopy(t, old);
+  if (!outlasts) await pair.hasCopy(t, old);
   await pair.define();
-  const { resumed, sent_bytes: sent } = await pair.run();
+  const { resumed, sent_bytes: sent } = outlasts ? (JSON.parse(stdout) as RunResult) : await pair.run();
   t.ok(resumed && sent < FILE_BYTES - 4 * MiB, `the next run sends only ${sent} bytes`);
   await pair.hasCopy(t);
 }
@@ -82,7 +83,8 @@ void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
   const victims = Object.entries(victimsOf(pair));
   await source.ostraka(['sync', source.name]);
   await pair.run();
-  for (const [name, strike] of victims) await t.test(`${name}, while the data travels`, (t) => whileSending(t, pair, strike));
+  for (const [name, strike] of victims)
+    await t.test(`${name}, while the data travels`, (t) => whileSending(t, pair, strike, !/source|command/.test(name)));
 
   await randomFile(source.at('large'), 1);
   let state = 1;

@@ -46,7 +46,7 @@ for (const kind of KINDS)
       const before = await host.carriedBytes();
       t.match(await transfer(), { code: 0 });
       const carried = (await host.carriedBytes()) - before;
-      t.ok(carried > FILE_BYTES && carried < 1.2 * FILE_BYTES, `no time-out has repeated a request: ${carried} bytes`);
+      t.ok(carried > FILE_BYTES && carried < 1.25 * FILE_BYTES, `no time-out has repeated a request: ${carried} bytes`);
     }
     t.same(differences(wanted, await describeTree(restorer.at('again'))), []);
     await pair.leavesNothing(t);

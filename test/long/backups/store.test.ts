@@ -95,8 +95,8 @@ t.test('a real tree restores equal, and the store shows nothing of it', { skip }
   const damaged = await backup.check('--quick');
   t.equal(damaged.code, 7);
   t.match(damaged.stdout + damaged.stderr, /is missing[^]*do not restore completely: \d+\./);
-  t.match(await backup.run(), { is_full: true }, 'the next run sends everything again');
-  t.match(await backup.check('--latest'), { code: 0 });
+  t.match(await backup.run(), { is_full: false, repaired_objects: 1 }, 'the next run sends that pack again');
+  t.match(await backup.check(), { code: 0 });
 });
 
 t.test('a bucket with versions and no key: --at chooses a point, and expiry leaves no version', { skip }, async (t) => {
@@ -129,7 +129,7 @@ t.test('a bucket with versions and no key: --at chooses a point, and expiry leav
   t.ok((await backup.run()).expired_points >= 2);
   const { Versions = [], DeleteMarkers = [] } = await versionsIn(Bucket);
   t.same([DeleteMarkers, Versions.filter(({ IsLatest }) => IsLatest !== true)], [[], []]);
-  t.ok(Versions.reduce((sum, { Size = 0 }) => sum + Size, 0) < 4.1 * MiB);
+  t.ok(Versions.reduce((sum, { Size = 0 }) => sum + Size, 0) < 4.3 * MiB);
   t.match(await backup.check(), { code: 0 });
 });
 

@@ -16,7 +16,10 @@ function parseAt(text: string): number | undefined {
 export const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
   takes: {
     '<POOL>': 'the pool that gets the files',
-    '--from <ADDRESS>': { about: 'an ssh:// or s3:// address, or the name of a backup of this pool', required: true },
+    '--from <ADDRESS>': {
+      about: 'an ssh:// or s3:// address, the path of a directory, or the name of a backup of this pool',
+      required: true,
+    },
     '--into <DIR>': { about: 'a new or empty directory', required: true },
     '--at <TIME>': { about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"', parse: parseAt },
     '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
