@@ -91,7 +91,7 @@ export class Session {
       get accounts() {
         return reader.accounts;
       },
-      async *changes(from = START, _mayReuse = false, mayShare = false): AsyncGenerator<Change[], void, undefined> {
+      async *changes(from = START, _mayReuse?: boolean, mayShare = false): AsyncGenerator<Change[], void, undefined> {
         await start(from, mayShare);
         const header = await reader.header();
         if (header.transfer.target.id !== transfer.target.id || !isSamePosition(header.from, from)) unexpected();
