@@ -2,7 +2,9 @@
 import type { BackupReport, ReplicaReport } from '../../src/pool/backups/backup-report.js';
 
 /** @param now seconds since 1970 */
-export function sampleCopies(now: number): Record<'good' | 'late' | 'running', BackupReport> & Record<'whole' | 'stuck', ReplicaReport> {
+export function sampleCopies(
+  now: number,
+): Record<'good' | 'late' | 'running' | 'damaged', BackupReport> & Record<'whole' | 'stuck', ReplicaReport> {
   const copied = (ago: number): BackupReport['last_good'] => ({
     at: now - ago,
     finished_at: now - ago + 5,
@@ -36,6 +38,13 @@ export function sampleCopies(now: number): Record<'good' | 'late' | 'running', B
     good,
     late: { ...good, name: 'cloud', target: 's3://vault/photos', last_good: copied(10_800), last_failure: failure, overdue: true },
     running: { ...good, name: 'usb', every_seconds: null, last_good: null, running: progress },
+    damaged: {
+      ...good,
+      name: 'old',
+      verified_at: now - 1000,
+      damage: { at: now, newest: true, files: 2, points: ['4'], unrepaired_objects: 0 },
+      risks: [{ certain: true, message: 'A rule expires it.' }],
+    },
     whole,
     stuck: { ...whole, path: '/copies/lab', state_at: now - 7200, transfer: 'applying', failure: 'the pool is full' },
   };

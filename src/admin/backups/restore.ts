@@ -58,7 +58,7 @@ export const restoreOperations = [
       };
       const { restore } = await import('../../pool/backups/restore.js');
       return TransferTask.begin(host, connection, async (work) => ({
-        received: await backups.withTarget(access, request.limit, work, (target) => restore(backups.site, target, options, work)),
+        received: await backups.readFrom(access, request.limit, work, (target) => restore(backups.site, target, options, work)),
       }));
     },
   }),

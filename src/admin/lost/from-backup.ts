@@ -31,7 +31,7 @@ export async function putBackFrom(
   const [before, repairs] = [await measure(), new SharedRepairs(pool)];
   if (before.count > 0) checkDisks(pool.diskSet);
   const { hasUnverified } = await changing(pool, (open) =>
-    backups.withTarget(backup.target, backup.limit, work, async (target) => {
+    backups.readFrom(backup.target, backup.limit, work, async (target) => {
       const copies = await BackupCopies.open(pool, backups.site, target, backup.path, unverified);
       work.gauge.begin('receiving');
       work.gauge.expect({ count: 0, bytes: before.bytes });
@@ -42,7 +42,7 @@ export async function putBackFrom(
             if (!LOCAL_FAILURES.includes(asOperatingError(thrown).code)) throw thrown;
           });
       await repairSharers(pool, repairs);
-      return copies;
+      return { hasUnverified: copies.hasUnverified, incomplete: undefined };
     }),
   );
   const [left, { files }] = [await measure(), await list(pool, await lostNow())];

@@ -235,7 +235,7 @@ export class BackupRun {
     if (this.site.pool.undecided) return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
     this.work.gauge.begin('expiring');
     try {
-      this.#count(await this.target.expire(delivery, this.backup.goodState));
+      this.#count(await this.target.expire(delivery, this.backup));
       await this.#verification.afterExpiry();
     } catch (thrown) {
       const { code, message, hint } = asOperatingError(thrown);

@@ -5,8 +5,9 @@
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
+import { SUSPECTS_MAX } from '../../replication/limits.js';
 import { cancelled } from '../../replication/pump.js';
 import type { StoreHeader } from '../../replication/store/api.js';
 import { BACKUPS_MAX } from '../limits.js';
@@ -133,6 +134,41 @@ export class BackupService implements CopiesReporter {
     use: (target: Target) => Promise<T>,
   ): Promise<T> {
     return withTarget(access, { ...work, random: this.site.random, limit }, use);
+  }
+
+  /** Works like `withTarget`, for a restore. If the target is that of a backup of this pool, the damage that it meets goes on record. */
+  async readFrom<T extends Pick<RunResult, 'incomplete'>>(
+    access: TargetAccess,
+    limit: number | undefined,
+    work: Work,
+    use: (target: Target) => Promise<T>,
+  ): Promise<T> {
+    const seen = { packs: [] as string[], isIncomplete: false };
+    try {
+      const result = await this.withTarget(access, limit, work, (target) =>
+        use(target).finally(() => (seen.packs = [...(target.suspects ?? [])])),
+      );
+      seen.isIncomplete = result.incomplete !== undefined;
+      return result;
+    } catch (thrown) {
+      seen.isIncomplete = isErrno(thrown, 'EBADMSG');
+      throw thrown;
+    } finally {
+      if (seen.isIncomplete || seen.packs.length > 0) await this.#suspect(access, seen, work).catch(ignoreFailure);
+    }
+  }
+
+  async #suspect(
+    { key, address }: TargetAccess,
+    { packs, isIncomplete }: { packs: string[]; isIncomplete: boolean },
+    work: Work,
+  ): Promise<void> {
+    const backup = (await this.definitions.all()).find(({ target }) => (target.key?.store ?? target.address) === (key?.store ?? address));
+    if (backup === undefined) return;
+    await this.definitions.update(backup.name, { suspects: [...new Set([...(backup.suspects ?? []), ...packs])].slice(0, SUSPECTS_MAX) });
+    // The restore must not wait for a run. The next one examines the suspects.
+    if (isIncomplete && !this.#owners.has(backup.name))
+      await this.perform(work.signal, (own) => this.check(backup.name, { latest: false, quick: true }, own), work.gauge);
   }
 
   /** Returns undefined for an empty prefix. */

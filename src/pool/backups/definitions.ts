@@ -54,6 +54,8 @@ const backupSchema = v.looseObject({
   damage: v.optional(damageSchema),
   risks: v.optional(v.array(riskSchema)),
   findings: v.optional(findingsSchema),
+  /** A restore has met damage since the last check. In a store, it lies in these packs. */
+  suspects: v.optional(texts),
   /** When everything was last read back, and the start and the progress of the next round. */
   verifiedSeconds: v.optional(count),
   verifying: v.optional(v.object({ since: count, share: v.number() })),

@@ -80,7 +80,7 @@ export class SshTarget implements Target {
   }
 
   /** The other machine reads its newest state, all at once when a run's share reaches 1. Its scrub covers the older states. */
-  async check({ share = 1 }: CheckRequest): Promise<Verdict> {
+  async check({ share = 1, suspects }: CheckRequest): Promise<Verdict> {
     const newest = (await this.#session.hello()).states.findLast(({ isReceived }) => isReceived);
     const verdict = {
       points: newest === undefined ? 0 : 1,
@@ -91,7 +91,7 @@ export class SshTarget implements Target {
       unrepaired: 0,
       risks: [],
     };
-    if (newest === undefined || share < 1) return verdict;
+    if (newest === undefined || (share < 1 && suspects === undefined)) return verdict;
     const { readBytes, problems, missing } = await this.#session.check(newest.state.id);
     const needsWholeCopy = missing === undefined || missing.count > missing.files.length;
     return { ...verdict, readBytes, problems, damaged: problems.length === 0 ? [] : [{ point: newest.snapshot, missing, needsWholeCopy }] };

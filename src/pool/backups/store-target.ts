@@ -4,10 +4,10 @@ import { plural } from '../../base/plural.js';
 import type { FileRange, MissingFile } from '../../namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../namespace/api/replicas.js';
 import { throttleTo } from '../../replication/pump.js';
-import type { BackupStore, Expiring, Findings, StoreOptions } from '../../replication/store/api.js';
+import type { BackupStore, Expiring, Findings, Point, StoreOptions } from '../../replication/store/api.js';
 import { openStore } from '../../replication/store/open-store.js';
 import { ignoreDamage } from '../../replication/store/packs/pack-reader.js';
-import type { TargetAccess } from './definitions.js';
+import type { Backup, TargetAccess } from './definitions.js';
 import type { PointReport } from './results.js';
 import { expiredPoints } from './retention.js';
 import { stored } from './site.js';
@@ -44,6 +44,10 @@ export class StoreTarget implements Target {
     return this.store.traffic.sentBytes;
   }
 
+  get suspects(): ReadonlySet<string> {
+    return this.store.suspects;
+  }
+
   async points(): Promise<PointReport[]> {
     return (await this.store.points()).map(({ number, state, source, bytes, addedBytes, nodes }) => {
       return {
@@ -77,11 +81,19 @@ export class StoreTarget implements Target {
   }
 
   /** A new pool must not expire the history of the machine that it replaces, unless the operator has said so. */
-  async expire({ transfer, keep, expiresOthers }: Delivery, kept: string | undefined): Promise<Delivered> {
+  async expire(
+    { transfer, keep, expiresOthers }: Delivery,
+    { goodState, damage }: Pick<Backup, 'goodState' | 'damage'>,
+  ): Promise<Delivered> {
     const all = await this.store.points();
     const own = all.filter(({ source }) => expiresOthers || source === transfer.source);
     const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
-    const { expired, notes } = await this.#remove(old.filter(({ state }) => state.id !== kept));
+    const good = own.findIndex(({ state }) => state.id === goodState);
+    // What the last copy lacks may be left only in a point before a whole copy, which therefore stays too.
+    const mayBeNeeded = (point: Point, at = own.indexOf(point)): boolean =>
+      at === good ||
+      (damage?.newest === true && (point.source !== transfer.source || (at > good && (point.isFull || own[at + 1]?.isFull === true))));
+    const { expired, notes } = await this.#remove(old.filter((point) => !mayBeNeeded(point)));
     if (keep !== undefined && own.length < all.length)
       notes.push(
         `The store keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,

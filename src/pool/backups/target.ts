@@ -8,6 +8,7 @@ import type { Barriers } from '../../namespace/api/restore-plan.js';
 import type { Checked, CheckOptions, Findings } from '../../replication/store/api.js';
 import type { Schedule } from '../jobs/snapshot-schedule.js';
 import type { BackupReport } from './backup-report.js';
+import type { Backup } from './definitions.js';
 import type { PointReport } from './results.js';
 import type { Work } from './site.js';
 
@@ -40,7 +41,7 @@ export interface Delivered {
 }
 
 /** The fields are as in the store's `CheckOptions`. */
-export interface CheckRequest extends Pick<CheckOptions, 'known' | 'share'> {
+export interface CheckRequest extends Pick<CheckOptions, 'known' | 'share' | 'suspects'> {
   /** The state that the backup has copied last. `latest` leaves out the points before it. */
   readonly state?: string | undefined;
   readonly latest?: boolean;
@@ -76,6 +77,8 @@ export interface Download {
 /** Calls must not overlap. */
 export interface Target {
   readonly sentBytes: number;
+  /** The packs of a store in which reads have met damage. */
+  readonly suspects?: ReadonlySet<string>;
   /** Returns the points in time, oldest first. */
   points(): Promise<PointReport[]>;
   /**
@@ -89,8 +92,8 @@ export interface Target {
     force: boolean,
   ): Promise<{ readonly base: KeptState | undefined; readonly interrupted: Transfer | undefined }>;
   incoming(delivery: Delivery): Promise<Incoming<Delivered>>;
-  /** Follows a transfer, also one that has found the target full. @param kept a state that must stay */
-  expire(delivery: Delivery, kept: string | undefined): Promise<Delivered>;
+  /** Follows a transfer, also one that has found the target full. */
+  expire(delivery: Delivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
   /** @param path lies within the point's tree */
   download(point: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download>;
   /** Returns undefined unless the point has the file, and can read all of the range. */

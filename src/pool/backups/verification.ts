@@ -64,7 +64,7 @@ export class Verification {
   async #check(how: CheckRequest, readsAll: boolean, fields: Partial<Omit<Backup, 'target'>>, copy?: NewCopy): Promise<Verdict> {
     const { site, target, backup } = this;
     const state = copy?.state ?? backup.lastState;
-    const verdict = await target.check({ ...how, state, known: backup.findings });
+    const verdict = await target.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
     const [points, findings, at] = [await target.points(), await target.findings?.(), site.clock.now().seconds];
     const newest = points.findLast((each) => each.state === state);
     const problems = [...verdict.problems];
@@ -79,6 +79,7 @@ export class Verification {
     const damage = { at, newest: isBad, files: lacks?.missing?.count ?? null, points: [], unrepaired_objects: verdict.unrepaired };
     await this.update({
       ...fields,
+      ...(backup.suspects !== undefined && { suspects: undefined }),
       ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
       ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
       ...{ findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy },

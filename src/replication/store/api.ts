@@ -108,6 +108,8 @@ export type Findings = Infer<typeof findingsSchema>;
 
 export interface CheckOptions {
   readonly known?: Findings | undefined;
+  /** Further packs that must be read. */
+  readonly suspects?: readonly string[] | undefined;
   /**
    * Makes this the check of a run. It continues to read packs back, up to this share of all. At 1 it completes that, and the next check
    * begins again.
@@ -148,6 +150,8 @@ export interface Checked {
 export interface BackupStore {
   /** The bytes that this instance has sent and fetched. */
   readonly traffic: { readonly sentBytes: number; readonly fetchedBytes: number };
+  /** The packs in which its reads have met damage, also if the parity has repaired that. */
+  readonly suspects: ReadonlySet<string>;
   /** Returns the points, oldest first. It leaves out a point whose manifest is damaged, which `check` reports. */
   points(): Promise<Point[]>;
   /** Returns the numbers of the points that should exist, but whose manifests cannot be read. */

@@ -61,7 +61,8 @@ export class Check {
     private readonly header: StoreHeader,
     private readonly options: CheckOptions,
   ) {
-    this.#known = options.known ?? NOTHING_KNOWN;
+    const { known = NOTHING_KNOWN, suspects = [] } = options;
+    this.#known = suspects.length === 0 ? known : { ...known, suspects: [...known.suspects, ...suspects], isSettled: false };
     this.#found = { ...this.#known, isSettled: true };
     this.#suspects = new Suspects(this.#known.suspects);
     this.#damage = new DamagedPoints(store);

@@ -91,6 +91,7 @@ function storeOf(newParts: () => StoreParts, header: StoreHeader, key: StoreKey)
   let check: Check | undefined;
   return {
     traffic: objects.traffic,
+    suspects: store.packs.suspects,
     points: async () => [...(await log.load()).points].map(([number, manifest]) => pointOf(number, manifest)),
     async unreadablePoints() {
       const state = await log.load();

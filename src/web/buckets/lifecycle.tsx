@@ -77,6 +77,7 @@ function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
 
 export function Lifecycle({ source, name }: BucketProps) {
   const rules = useLoad(() => source.rules(name), [name]);
+  const held = useLoad(async () => source.areRulesHeld?.(name), [name, rules.data]);
   const [edited, setEdited] = useState<Rule | undefined>(undefined);
   const toggle = async (rule: Rule) => {
     const Status = rule.Status === 'Enabled' ? 'Disabled' : 'Enabled';
@@ -117,6 +118,9 @@ export function Lifecycle({ source, name }: BucketProps) {
   };
   return (
     <Card title="Lifecycle rules" flush actions={rules.data !== undefined && add}>
+      {held.data === true && (
+        <Notice tone="warning">These rules were restored, and do nothing until you run "ostraka lifecycle confirm".</Notice>
+      )}
       <Permitted load={rules} action="s3:GetLifecycleConfiguration">
         {(all) => <Table label="Lifecycle rules" columns={COLUMNS} rows={all} rowKey={({ ID }) => ID} actions={menu} empty={empty} />}
       </Permitted>

@@ -33,6 +33,7 @@ export const poolSource: BucketSource = {
   setRetention: (name, defaultRetention) =>
     control({ verb: 'bucket-set', name, versioning: { state: 'enabled', objectLock: true, defaultRetention } }),
   rules: async (bucket) => (await control({ verb: 'lifecycle-show', bucket })).rules,
+  areRulesHeld: async (bucket) => (await control({ verb: 'lifecycle-show', bucket })).held === true,
   saveRule: (bucket, rule) => control({ verb: 'lifecycle-set', bucket, merge: true, document: JSON.stringify({ Rules: [rule] }) }),
   removeRule: (bucket, remove) => control({ verb: 'lifecycle-set', bucket, remove }),
   website: async (bucket) => (await control({ verb: 'website-show', bucket })).website,

@@ -43,6 +43,8 @@ export interface BucketSource {
   /** It also enables Object Lock, and the versioning that this needs. */
   setRetention(name: string, retention: DefaultRetention | null): Promise<unknown>;
   rules(name: string): Promise<readonly Rule[]>;
+  /** Only the operator sees whether restored rules wait for a confirmation. */
+  areRulesHeld?(name: string): Promise<boolean>;
   /** Adds the rule, or replaces the one with its ID. */
   saveRule(name: string, rule: Rule): Promise<unknown>;
   removeRule(name: string, id: string): Promise<unknown>;

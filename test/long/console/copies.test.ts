@@ -21,9 +21,9 @@ t.test('the overview shows the state of each copy', { ...needsChromium, timeout:
   await page.getByRole('heading', { name: 'The pool is healthy, but backup "cloud" is overdue.' }).waitFor();
   t.match(await page.getByRole('table', { name: 'Backups' }).getByRole('row').allTextContents(), [
     /Last good copy/,
-    /^nas.*Every 1 h1\d min agoSucceeded$/,
-    /^cloud.*3 h agoOverdue.*cannot read/,
-    /^usb.*On requestNone yetRunning.*25%, 1.* of 4.*3 min left/,
+    /^nas.*Every 1 h1\d min agoNone yetSucceeded$/,
+    /^cloud.*3 h agoNone yetOverdue.*cannot read/,
+    /^usb.*On requestNone yetNone yetRunning.*25%, 1.* of 4.*3 min left/,
   ]);
   t.match(await page.getByRole('table', { name: 'Replicas' }).textContent(), /office.*Complete.*lab.*FailedThe pool is full/);
   await checkAccessibility(t, page, 'copies');

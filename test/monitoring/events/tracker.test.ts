@@ -160,3 +160,11 @@ t.test('an overdue or failed backup and a stuck replica give one alert each, and
   t.same(pool.show({ backups: [good], replicas: [whole] }), ['resolved', 'resolved']);
   t.same([messages(2)[0], pool.state.troubles], ['Backup "cloud" was removed.', {}]);
 });
+
+t.test('damage in a backup and a harmful setting of its bucket raise alerts without delay', async (t) => {
+  const pool = new Watched();
+  const { damaged } = sampleCopies(pool.seconds);
+  t.same(pool.show({ backups: [damaged], replicas: [] }, 30), ['backup-damaged', 'backup-at-risk']);
+  t.match(pool.state.events.at(-2)?.message, 'its last copy lacks data of 2 files');
+  t.same(pool.show({ backups: [{ ...damaged, damage: null, risks: [] }], replicas: [] }), ['resolved', 'resolved']);
+});

@@ -107,8 +107,8 @@ await t.test('the history shows a long transfer as a steady rate, and is bounded
 });
 
 await t.test('backups and replicas have valid, documented metrics that name no directory', async (t) => {
-  const { good, late, running, whole, stuck } = sampleCopies(200_000);
-  const { metrics } = rig(() => Promise.resolve({ ...GOOD, backups: [good, late, running], replicas: [whole, stuck] }));
+  const { good, late, running, damaged, whole, stuck } = sampleCopies(200_000);
+  const { metrics } = rig(() => Promise.resolve({ ...GOOD, backups: [good, late, running, damaged], replicas: [whole, stuck] }));
   const { text } = await metrics.render();
   t.has(Object.fromEntries(seriesOf(text)), {
     'backup_last_good_timestamp_seconds{backup="nas"}': 199_400,
@@ -117,6 +117,10 @@ await t.test('backups and replicas have valid, documented metrics that name no d
     'backup_overdue{backup="cloud"}': 1,
     'backup_failed{backup="cloud"}': 1,
     'backup_progress_ratio{backup="usb"}': 0.25,
+    'backup_damaged{backup="nas"}': 0,
+    'backup_damaged{backup="old"}': 1,
+    'backup_at_risk{backup="old"}': 1,
+    'backup_verified_timestamp_seconds{backup="old"}': 199_000,
     replicas: 2,
     replicas_failed: 1,
     replica_oldest_timestamp_seconds: 192_800,

@@ -42,11 +42,11 @@ export const largestOf = (bucket: MemoryBucket): string =>
   must(bucket.keys().sort((a, b) => bucket.bytes(b) - bucket.bytes(a))[0], 'a key');
 
 /** Restores into the root of a new pool. `digest` gives undefined for a path that is absent or cannot be read. */
-export async function restored(world: World, options: Partial<RestoreOptions> = {}, address = STORE) {
-  const machine = await world.start('new');
+export async function restored(world: World, options: Partial<RestoreOptions> = {}, address = STORE, into?: Machine) {
+  const machine = into ?? (await world.start('new'));
   const { namespace } = machine.pool;
   const { incomplete } = await machine.perform(undefined, (work) =>
-    machine.withTarget({ address }, undefined, work, (target) =>
+    machine.readFrom({ address }, undefined, work, (target) =>
       restore(machine.site, target, { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...options }, work),
     ),
   );

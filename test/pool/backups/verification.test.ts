@@ -41,6 +41,32 @@ t.test('a failed check withdraws the good copy, and the schedule repairs it at o
   t.has(await nas.report(), { last_good: null, damage: { newest: true } }, 'a store that has gone');
 });
 
+t.test('damage that a restore meets goes on record, and the next run repairs it', async (t) => {
+  for (const bytes of [10, 50_000]) {
+    const { world, nas, bucket } = await withStore(t);
+    await writeNoise(nas, 'photo', 300 * KiB);
+    await nas.copy();
+    bucket.alter(largestOf(bucket), (all) => all.fill(0, 70_000, 70_000 + bytes));
+    await restored(world, { into: ['drill'] }, STORE, nas);
+    t.equal((await nas.report()).last_good === null, bytes > 10);
+    t.match(await nas.copy(), { repaired_objects: 1 });
+  }
+});
+
+t.test("an incomplete copy expires neither another pool's points nor the one before a whole copy", async (t) => {
+  const { world, nas } = await withStore(t);
+  await nas.copy();
+  const other = await world.start('other');
+  await other.define({ keep: parseKeep('hourly=1'), expiresOthers: true }, STORE);
+  const putBack = await unreadably(other, () => writeNoise(other, 'lost', 300 * KiB));
+  const expired = async (): Promise<number> => (await world.pass(HOUR_MS).then(() => other.copy())).expired_points;
+  t.same([await expired(), await expired(), await expired()], [0, 0, 1]);
+  await other.pool.namespace.snapshots.delete(other.snapshots[0] ?? '');
+  t.same([await expired(), await expired()], [0, 0]);
+  putBack();
+  t.equal(await expired(), 5);
+});
+
 t.test('the runs of one period read each pack once, and an overwritten pack at once', async (t) => {
   const { world, nas, bucket } = await withStore(t, { everySeconds: 86_400, verifySeconds: 10 * 86_400, keep: parseKeep('daily=2') });
   for (let file = 0; file < 8; file++) await writeNoise(nas, `f${file}`, 100 * KiB).then(() => nas.copy());

@@ -71,6 +71,8 @@ export function ignoreDamage(thrown: unknown): undefined {
 
 /** Rejects with EBADMSG if a pack is missing or altered. */
 export class PackReader {
+  /** The packs in which a read has met damage. */
+  readonly suspects = new Set<PackId>();
   readonly #packs = new LRUCache<PackId, Promise<OpenPack>>({ maxSize: limits.INDEX_CACHE_BYTES });
   readonly #frames = new LRUCache<string, Promise<Buffer>>({ maxSize: limits.FRAME_CACHE_BYTES });
   readonly #reading = new Semaphore(limits.READING_BYTES_MAX);
@@ -173,6 +175,7 @@ export class PackReader {
   inspectAll(id: PackId): Promise<Inspection[]> {
     const known = this.#damaged.get(id);
     if (known !== undefined) return known;
+    if (this.suspects.size < limits.SUSPECTS_MAX) this.suspects.add(id);
     const found = this.generationsOf(id).then((all) => inParallel(all, 1, (object) => this.inspect(object)));
     this.#damaged.set(id, found, { size: KiB });
     found.then(
