@@ -147,3 +147,15 @@ t.test('a large directory is read once for all pages and prefixes', async (t) =>
   t.equal(calls.names, 1);
   t.ok(calls.size < 1.1 * names.length);
 });
+
+t.test("the unreadable directory of one run hides only that run's packs", async (t) => {
+  const tree: Record<string, string[]> = { packs: ['1', '2'], 'packs/2': ['b'] };
+  const held = {
+    names: async (path: string) => tree[path] ?? refuse('EBADMSG', 'bad block'),
+    stat: async (path: string) => (path.endsWith('b') ? { bytes: 1 } : refuse('EISDIR', 'a directory')),
+    checkReadable: async () => undefined,
+  };
+  const listing = new DirectoryListing(held, systemClock);
+  t.same((await listing.page({ prefix: 'packs/' })).objects, [{ key: 'packs/2/b', bytes: 1 }]);
+  await t.rejects(listing.page({ prefix: 'log/' }), { code: 'EBADMSG' });
+});

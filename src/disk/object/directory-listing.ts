@@ -147,7 +147,9 @@ export class DirectoryListing {
     } catch (thrown) {
       this.#cache.delete(folder);
       await this.held.checkReadable();
-      if (!isErrno(thrown, 'ENOENT')) throw thrown;
+      // The packs of one run then count as missing. An empty list of all packs or records would be too large a claim.
+      const isLocal = folder.split('/').length > 2 && (isUnreadable(thrown) || isErrno(thrown, 'ENOTDIR'));
+      if (!isLocal && !isErrno(thrown, 'ENOENT')) throw thrown;
     }
     this.#cachedNames += 1 + sorted.length;
     return sorted;

@@ -319,7 +319,13 @@ export class BackupService implements CopiesReporter {
         if (this.site.pool.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
         const verification = this.#verification(backup, target);
         // What was missing at the last check may be back.
-        const { damaged } = await verification.onRequest({ latest: false, quick: true });
+        const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
+        if (named === 'damaged' && mayReturn === true)
+          refuse(
+            'EBUSY',
+            'the store refuses to serve some objects, so it is unknown whether their points are lost',
+            '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
+          );
         const { lastState, goodState } = verification.backup;
         const kept = (await target.points()).filter(({ state }) => state === lastState || state === goodState).map(({ point }) => point);
         const points = named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;

@@ -139,6 +139,8 @@ export interface Checked {
   /** The objects that were written again, and those for which that has failed. */
   readonly repaired: number;
   readonly unrepaired: number;
+  /** The store has refused to serve some of the damaged objects, and may still have them intact. */
+  readonly mayReturn?: boolean;
   /** Names the objects that are still damaged. The list is bounded. */
   readonly problems: readonly string[];
 }

@@ -97,9 +97,11 @@ export class Check {
     // The sweep of another writer looks like damage.
     if (damagedPoints.length > 0) await log.assertLast(state.last);
     this.#found.damaged = [...known.damaged.filter((number) => number < onlyFrom), ...damagedPoints.map(({ number }) => number)];
+    const refused = damagedPoints.length === 0 ? [] : [...objects.unreadable.keys()];
+    for (const key of refused) this.#report(objects.damage(key, '').message);
     this.#advance(Infinity);
     const counts = { repaired: this.#repaired, unrepaired: this.#unrepaired, readBytes: objects.traffic.fetchedBytes - before };
-    return { points: numbers.length, damagedPoints, problems: [...this.#problems], ...counts };
+    return { points: numbers.length, damagedPoints, problems: [...this.#problems], mayReturn: refused.length > 0, ...counts };
   }
 
   #report(problem: string): void {

@@ -154,6 +154,29 @@ t.test('transfers outlast minutes of errors, but not for ever', async (t) => {
   t.equal(await (await restored(world)).digest('/photo'), digest);
 });
 
+t.test('a limit on downloads is no damage, and a point whose pack is denied is not forgotten', async (t) => {
+  const { world, nas, bucket } = await withStore(t);
+  await writeNoise(nas, 'photo', 300 * KiB);
+  await nas.copy();
+  await nas.pool.namespace.unlink(ROOT, 'photo');
+  await nas.copy();
+  const deny = (isDenied: (request: string, bytes: number) => boolean): void => {
+    bucket.onRequest = (request, bytes = 0) => {
+      if (isDenied(request, bytes)) throw new StoreError('EACCES', 'denied', { disk: '', status: 403 });
+    };
+  };
+  deny((_, bytes) => bytes > 100 * KiB);
+  await t.rejects(restored(world, { point: '2' }), { code: 'EACCES' });
+  await t.rejects(check(nas), { code: 'EACCES' });
+  t.has(await nas.report(), { damage: null, last_failure: { code: 'EACCES' } });
+  deny((request) => request === `GET ${largestOf(bucket)}`);
+  t.match((await check(nas)).problems.join(), 'cannot be read: denied');
+  await t.rejects(
+    nas.perform(undefined, (work) => nas.forget('b', 'damaged', work)),
+    { message: /it is unknown/ },
+  );
+});
+
 t.test('a run over ssh connects again if its link breaks, but not if it never had one', async (t) => {
   const { nas, vault } = await pair(t);
   await writeNoise(nas, 'photo', 300 * KiB);

@@ -19,7 +19,7 @@ export class MemoryBucket {
   /** Small pages show mistakes at their borders. */
   pageKeys = 7;
   /** Runs before each request, and may delay or fail it. */
-  onRequest: (request: string) => Promise<void> | void = () => undefined;
+  onRequest: (request: string, readBytes?: number) => Promise<void> | void = () => undefined;
   /** Runs after the effect of each request, and may fail it. */
   onAnswer: (request: string) => void = () => undefined;
   /** The listings leave these keys out. */
@@ -89,8 +89,8 @@ export class MemoryBucket {
   /** @param lifeRequests the client dies at this request. Half a request has its effect, but gets no answer. */
   client(lifeRequests = Infinity): VersionedClient {
     let left = lifeRequests;
-    const request = async <T>(name: string, effect: () => T): Promise<T> => {
-      await this.onRequest(name);
+    const request = async <T>(name: string, effect: () => T, readBytes?: number): Promise<T> => {
+      await this.onRequest(name, readBytes);
       await new Promise(setImmediate);
       const life = left--;
       const result = life > 0 ? effect() : undefined;
@@ -119,11 +119,15 @@ export class MemoryBucket {
         });
       },
       read: (key, { offset, bytes } = { offset: 0, bytes: Infinity }, _, version) =>
-        request(`GET ${key}`, () => {
-          const content = version === undefined ? this.get(key) : this.objects.get(key)?.find(({ id }) => id === version)?.content;
-          if (content === undefined) throw new OperatingError('ENOENT', 'no such object');
-          return Buffer.from(content.subarray(offset, offset + bytes));
-        }),
+        request(
+          `GET ${key}`,
+          () => {
+            const content = version === undefined ? this.get(key) : this.objects.get(key)?.find(({ id }) => id === version)?.content;
+            if (content === undefined) throw new OperatingError('ENOENT', 'no such object');
+            return Buffer.from(content.subarray(offset, offset + bytes));
+          },
+          bytes,
+        ),
       delete: (keys) => request(`DELETE ${keys.join()}`, () => keys.forEach((key) => this.set(key, undefined))),
       list: ({ prefix, token = '' }) =>
         request(`LIST ${prefix}`, () => {

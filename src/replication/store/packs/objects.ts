@@ -27,7 +27,7 @@ export interface StoredObject extends ListedObject {
 }
 
 /** The other objects that are tried, to tell whether a failure concerns only one. */
-const PROBES_MAX = 3;
+const PROBES_MAX = 8;
 
 function transienceOf(error: OperatingError): StoreError['transience'] {
   return error instanceof StoreError ? error.transience : error.cause instanceof OperatingError ? transienceOf(error.cause) : undefined;
@@ -46,7 +46,7 @@ export class Objects {
   /** Is told of each object that is created or deleted. */
   onChange: ((object: StoredObject, sign: 1 | -1) => void) | undefined;
   /** The store's answer for each object that it cannot serve. */
-  readonly #unreadable = new Map<string, string>();
+  readonly unreadable = new Map<string, string>();
   readonly traffic = { sentBytes: 0, fetchedBytes: 0 };
   #protection: Protection = { isVersioned: false, hasLock: false };
   readonly #abort = (): void => this.client.close();
@@ -85,7 +85,7 @@ export class Objects {
   /** @param what completes a sentence about the object */
   damage(key: string, what: string): OperatingError {
     const hint = 'Put the object back if you have a copy. "ostraka backup check" shows which points in time need it.';
-    const cause = this.#unreadable.get(key);
+    const cause = this.unreadable.get(key);
     return this.failure('EBADMSG', `the backup's object ${key} ${cause === undefined ? what : `cannot be read: ${cause}`}`, hint);
   }
 
@@ -133,9 +133,9 @@ export class Objects {
     const failed = async (thrown: unknown): Promise<Buffer | undefined> => {
       const error = asOperatingError(thrown);
       if (error.code === 'ENOENT') return undefined;
-      rounds = mayConcernObject(error) && (await this.#servesOthers(key)) ? rounds + 1 : 0;
-      if (rounds < (transienceOf(error) === undefined || this.#unreadable.has(key) ? 1 : UNREADABLE_ROUNDS)) throw error;
-      if (this.#unreadable.size < DAMAGED_PACKS_MAX) this.#unreadable.set(key, error.message);
+      rounds = (await this.#concernsOnly({ key, version }, bytes, error)) ? rounds + 1 : 0;
+      if (rounds < (transienceOf(error) === undefined || this.unreadable.has(key) ? 1 : UNREADABLE_ROUNDS)) throw error;
+      if (this.unreadable.size < DAMAGED_PACKS_MAX) this.unreadable.set(key, error.message);
       return Buffer.alloc(0);
     };
     const request = async (): Promise<Buffer | undefined> => {
@@ -147,12 +147,14 @@ export class Objects {
     return this.#call(request, () => rounds > 0);
   }
 
-  /** Whether another object of the same kind can be read now. */
-  async #servesOthers(key: string): Promise<boolean> {
-    const { objects = [] } = (await this.client.list({ prefix: /^[^/.]*./.exec(key)?.[0] ?? '' }).catch(ignoreFailure)) ?? {};
-    const others = objects.filter((other) => other.key !== key && other.isArchived !== true && !this.#unreadable.has(other.key));
-    for (const other of others.slice(-PROBES_MAX))
-      if ((await this.client.read(other.key, { offset: 0, bytes: 1 }).catch(ignoreFailure)) !== undefined) return true;
+  /** Whether a failed read is the object's fault. A limit on downloads, or a link that breaks, also fails other reads of that size. */
+  async #concernsOnly(object: Pick<StoredObject, 'key' | 'version'>, bytes: number, error: OperatingError): Promise<boolean> {
+    const serves = async ({ key, version }: typeof object, length: number): Promise<boolean> =>
+      (await this.client.read(key, { offset: 0, bytes: length }, undefined, version).catch(ignoreFailure)) !== undefined;
+    if (!mayConcernObject(error) || (transienceOf(error) === undefined && (await serves(object, 1)))) return false;
+    const { objects = [] } = (await this.client.list({ prefix: /^[^/.]*./.exec(object.key)?.[0] ?? '' }).catch(ignoreFailure)) ?? {};
+    const others = objects.filter(({ key, isArchived }) => key !== object.key && isArchived !== true && !this.unreadable.has(key));
+    for (const other of others.sort((a, b) => b.bytes - a.bytes).slice(0, PROBES_MAX)) if (await serves(other, bytes)) return true;
     return false;
   }
 
