@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { type Clock, systemClock, systemRandom } from '../../src/base/async/clock.js';
-import { errnoNumber } from '../../src/base/errors.js';
+import { errnoNumber, refuse } from '../../src/base/errors.js';
 import { KiB, MiB } from '../../src/base/limits.js';
 import type { NativeIo } from '../../src/base/native/native-io.js';
 import { HeldDirectory } from '../../src/disk/device/held-directory.js';
@@ -157,5 +157,5 @@ t.test("the unreadable directory of one run hides only that run's packs", async 
   };
   const listing = new DirectoryListing(held, systemClock);
   t.same((await listing.page({ prefix: 'packs/' })).objects, [{ key: 'packs/2/b', bytes: 1 }]);
-  await t.rejects(listing.page({ prefix: 'log/' }), { code: 'EBADMSG' });
+  await t.rejects(listing.page({ prefix: 'log/' }), { hint: /fsck/ });
 });

@@ -80,6 +80,8 @@ export class Secret {
     if (text === '') return [];
     const lines = `${text}\n`.replaceAll('\n', '\r\n');
     const forms = [`${text} `, lines, BYTE_ORDER_MARK + lines, Buffer.from(BYTE_ORDER_MARK + lines, 'utf16le')];
+    // A key that was typed from paper has spaces between its groups, or line breaks.
+    forms.unshift(text.replace(/\s+/g, ''));
     const tried = [this.#bytes, this.plain().#bytes];
     return forms.map((form) => new Secret(form)).filter((form) => !tried.some((bytes) => bytes.equals(form.#bytes)));
   }

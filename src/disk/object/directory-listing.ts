@@ -4,7 +4,7 @@
  * learns of another writer's packs by listing the log, and therefore finds them.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { type HeldDirectory, isUnreadable } from '../device/held-directory.js';
 import type { ListedObject, ListedPage, ListOptions } from './object-client.js';
 
@@ -149,6 +149,8 @@ export class DirectoryListing {
       await this.held.checkReadable();
       // The packs of one run then count as missing. An empty list of all packs or records would be too large a claim.
       const isLocal = folder.split('/').length > 2 && (isUnreadable(thrown) || isErrno(thrown, 'ENOTDIR'));
+      if (!isLocal && isUnreadable(thrown))
+        refuse('EIO', `the backup's directory "${folder}" cannot be read`, 'Copy the disk with ddrescue, and run fsck on the copy.');
       if (!isLocal && !isErrno(thrown, 'ENOENT')) throw thrown;
     }
     this.#cachedNames += 1 + sorted.length;

@@ -83,7 +83,10 @@ export class Verification {
       ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
       ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
       ...{ findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy },
-      missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },
+      // A store first gets the lost bytes back into their packs, which repairs its older points too. Only a run can do that.
+      ...((copy !== undefined || findings === undefined) && {
+        missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },
+      }),
       lastGood: good && (good === newest && copy !== undefined ? copy.report : this.#reportOf(good)),
       goodState: good?.state ?? backup.goodState,
     });

@@ -19,17 +19,22 @@ const BOTH = `${PREFIX}1 and its copy ${PREFIX}2`;
 const HEADER_BYTES_MAX = 64 * KiB;
 /** Only this many of the oldest copies are read. It leaves room for a replacement of each copy of each key. */
 const COPIES_MAX = 4 * KEY_SLOTS_MAX;
+/** Two damaged copies are joined if they differ in at most this many places. Each doubles the work. */
+const DIFFERENCES_MAX = 8;
 
 interface Copy {
   readonly object: StoredObject;
   /** Undefined if the copy is damaged, or has a later format. */
   readonly header?: StoreHeader | undefined;
   readonly version?: number;
+  /** The bytes of a damaged copy. */
+  readonly damaged?: Buffer | undefined;
 }
 
 const digestOf = (line: string): string => checksum(Buffer.from(line)).toString('hex');
 const lineOf = (header: StoreHeader): string => JSON.stringify(v.parse(storeHeaderSchema, header));
-const holds = (copy: Copy, header: StoreHeader): boolean => copy.header !== undefined && lineOf(copy.header) === lineOf(header);
+const holds = (copy: Copy, header: StoreHeader): boolean =>
+  copy.damaged === undefined && copy.header !== undefined && lineOf(copy.header) === lineOf(header);
 
 /** The number in the name of a copy, or NaN for another object. A suffix marks the replacement of a copy that could not be deleted. */
 const placeOf = ({ key }: StoredObject): number => Number(/^([1-9]\d{0,8})(-\d+)?$/.exec(key.slice(PREFIX.length))?.[1]);
@@ -37,13 +42,24 @@ const placeOf = ({ key }: StoredObject): number => Number(/^([1-9]\d{0,8})(-\d+)
 export const revisionOf = ({ slots }: StoreHeader): number => Math.max(1, ...slots.map(({ number }) => number));
 const placesOf = (header: StoreHeader): [number, number] => [2 * revisionOf(header) - 1, 2 * revisionOf(header)];
 
-async function readCopy(objects: Objects, object: StoredObject): Promise<Copy> {
-  const content = await objects.read(object, 0, Math.min(object.bytes, HEADER_BYTES_MAX));
+function copyOf(object: StoredObject, content: Buffer | undefined): Copy {
   const [line = '', digest] = content?.toString().split('\n') ?? [];
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.looseObject({ version: integer(1) })), line);
-  if (digest !== digestOf(line) || !parsed.success) return { object };
+  if (digest !== digestOf(line) || !parsed.success) return { object, damaged: content };
   const [header, { version }] = [v.safeParse(storeHeaderSchema, parsed.output), parsed.output];
   return { object, version, header: header.success && version <= FORMAT_VERSION ? header.output : undefined };
+}
+
+/** Pieces a header together from two copies that are damaged in different places. The checksum tells which choice is right. */
+function joined({ object, damaged: a }: Copy, b: Buffer | undefined): StoreHeader | undefined {
+  if (a === undefined || a.length !== b?.length) return undefined;
+  const starts = [...a.keys()].filter((at) => a[at] !== b[at] && a[at - 1] === b[at - 1]);
+  for (let choice = 0; starts.length <= DIFFERENCES_MAX && choice < 2 ** starts.length; choice++) {
+    const pieces = starts.map((start, at) => ((choice >> at) % 2 === 0 ? a : b).subarray(at === 0 ? 0 : start, starts[at + 1]));
+    const { header } = copyOf(object, Buffer.concat(pieces));
+    if (header !== undefined) return header;
+  }
+  return undefined;
 }
 
 /** Returns the copies, oldest first. One that the store fails to read counts as damaged if another is intact. @throws OperatingError ENOTSUP */
@@ -53,7 +69,7 @@ async function readCopies(objects: Objects): Promise<Copy[]> {
   const [copies, failures] = [[] as Copy[], [] as unknown[]];
   for (const object of listed.slice(0, COPIES_MAX))
     try {
-      copies.push(await readCopy(objects, object));
+      copies.push(copyOf(object, await objects.read(object, 0, Math.min(object.bytes, HEADER_BYTES_MAX))));
     } catch (thrown) {
       if (!isErrno(thrown, 'EIO')) throw thrown;
       failures.push(thrown);
@@ -63,7 +79,8 @@ async function readCopies(objects: Objects): Promise<Copy[]> {
   if (version === undefined && failures.length > 0) throw failures[0];
   if (version !== undefined && version > FORMAT_VERSION)
     throw objects.failure('ENOTSUP', `the backup has format ${version}, which this release does not know`, 'Upgrade Ostraka.');
-  return copies;
+  const [first, second] = version === undefined ? copies : [];
+  return first === undefined ? copies : copies.with(0, { ...first, header: joined(first, second?.damaged) });
 }
 
 /**

@@ -36,6 +36,9 @@ t.test('a failed check withdraws the good copy, and the schedule repairs it at o
   await world.pass(5000);
   t.has(await nas.report(), { damage: null, last_failure: null });
   t.same((await check(nas)).problems, []);
+  bucket.objects.delete(largestOf(bucket));
+  await nas.copy();
+  t.equal((await nas.report()).damage, null, 'the older point is repaired a second time');
   bucket.objects.clear();
   await t.rejects(check(nas), { code: 'ENOENT' });
   t.has(await nas.report(), { last_good: null, damage: { newest: true } }, 'a store that has gone');

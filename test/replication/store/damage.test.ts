@@ -3,8 +3,11 @@ import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { Secret } from '../../../src/base/crypto/secret.js';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { recordKey } from '../../../src/replication/store/log.js';
+import { unlockStore } from '../../../src/replication/store/keys.js';
+import { openStore, readStoreHeader } from '../../../src/replication/store/open-store.js';
 import { MemoryBucket } from './memory-bucket.js';
 import {
   CONTENT,
@@ -120,6 +123,18 @@ t.test('one flipped bit anywhere, or the loss of any object without file data, c
     }
   }
   t.ok(count > 30);
+});
+
+t.test('two headers that are damaged in different places open the store, also with a key in groups', async (t) => {
+  const { bucket, options } = await TestBackup.create(new MemoryBucket(), new Secret('abcdEFGH1234'));
+  const [connect, intact] = [async () => bucket.client(), bucket.get(HEADER)];
+  for (const [at, key] of bucket.keys().entries()) for (const offset of [40, 200, -20]) bucket.rot(key, offset + 10 * at);
+  const key = await unlockStore(must(await readStoreHeader(options, connect), 'a header'), new Secret('abcd EFGH\n1234'));
+  t.match(await (await openStore(options, key, connect)).check(), { repaired: 2 });
+  t.same(
+    bucket.keys().map((each) => bucket.get(each)),
+    [intact, intact],
+  );
 });
 
 t.test('parity has the size that was asked for, and repairs a run of that length', async (t) => {
