@@ -9,7 +9,7 @@ import { NO_FILES } from '../../namespace/api/missing-files.js';
 import type { Outgoing } from '../../namespace/api/replicas.js';
 import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption, type ShareChange } from '../../namespace/api/tree-changes.js';
 import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
-import type { Manifest } from './log.js';
+import type { Manifest, Tree } from './log.js';
 import type { Found } from './packs/pack-reader.js';
 import type { StoreParts } from './parts.js';
 import { PointWalk, select, type Selection, type Step as WalkStep } from './point-walk.js';
@@ -18,6 +18,8 @@ import { shareFrom, sharingSteps } from './shared-pieces.js';
 
 /** About what a change takes apart from its large fields. */
 const CHANGE_BYTES = 256;
+/** Measuring many small files costs much of their restore, so the manifest's totals serve instead. They count holes and shared data too. */
+const ESTIMATED_NODES_MIN = 10_000;
 
 type Step = WalkStep | ShareChange;
 
@@ -40,7 +42,8 @@ function transferOf({ source, path, target }: Transfer, names: readonly string[]
 export async function openOutgoing(store: StoreParts, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
   // Without its root, nothing of a point is left.
   await store.trees.node(tree.root);
-  return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path));
+  const isEstimated = path.length === 0 && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
+  return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path), isEstimated ? tree : undefined);
 }
 
 export async function readAccounts(store: StoreParts, { tree, hasAccounts }: Manifest): Promise<Buffer | undefined> {
@@ -68,6 +71,7 @@ class StoreOutgoing implements Outgoing {
     private readonly store: StoreParts,
     private readonly selection: Selection,
     readonly transfer: Transfer,
+    private readonly totals: Pick<Tree, 'nodes' | 'bytes'> | undefined,
   ) {}
 
   async *changes(from?: Position, _mayReuse?: boolean, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
@@ -126,6 +130,7 @@ class StoreOutgoing implements Outgoing {
   }
 
   async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
+    if (this.totals !== undefined && (from?.count ?? 0) === 0) return { count: this.totals.nodes, bytes: this.totals.bytes };
     const total = { count: from?.count ?? 0, bytes: 0 };
     try {
       for await (const window of this.#windows(from, mayShare)) {
