@@ -3,14 +3,14 @@
  * Each holds the disks, the definition, an export, and `answers.json` with the keys and ids that the release gave to its clients. The
  * encrypted pool also has a store, whose objects are in `store/`. Never regenerate them with a later version.
  */
-import { lstat, readdir, readFile, readlink, rm, writeFile } from 'node:fs/promises';
-import { join, relative } from 'node:path';
+import { lstat, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import * as aws from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/package-root.js';
 import { inspectDisk } from '../../src/pool/members/inspect.js';
-import { BUCKET, TestStore } from '../disk/s3/test-store.js';
-import { TestPool } from '../support/pool.js';
+import { TestStore } from '../disk/s3/test-store.js';
+import { contentOf, editDefinition, expectAttributes, expectClean, filled, fillStore, unpackPool } from '../support/golden.js';
+import type { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { S3Pool, type Credentials } from '../support/s3-pool.js';
 import { longOnly } from '../support/tier.js';
@@ -30,7 +30,6 @@ interface Answers {
   readonly multipart: { readonly ETag: string; readonly ChecksumSHA256: string };
 }
 
-const filled = (bytes: number, line: string): Buffer => Buffer.alloc(bytes, `${line}\n`);
 const large = filled(1_500_000, 'a large file');
 const firstMedium = filled(200_000, 'the first medium file');
 const medium = Buffer.concat([firstMedium.subarray(0, 50_000), filled(100_000, 'an overwritten range'), firstMedium.subarray(150_000)]);
@@ -61,27 +60,13 @@ const FILES: ReadonlyMap<string, Buffer> = new Map([
   ['.ostraka/snapshots/second/docs/medium', medium],
 ]);
 
-async function fillStore(t: Test, folder: string): Promise<string> {
-  const store = await TestStore.create(t);
-  await store.withClient(async (client) => {
-    for (const name of await readdir(folder, { recursive: true })) {
-      const path = join(folder, name);
-      if (!(await lstat(path)).isFile()) continue;
-      await client.send(
-        new aws.PutObjectCommand({ Bucket: BUCKET, Key: `features/${relative(folder, path)}`, Body: await readFile(path) }),
-      );
-    }
-  });
-  return store.address('features');
-}
-
 async function unpack(t: Test, kind: Kind): Promise<{ pool: TestPool; answers: Answers }> {
-  const pool = await TestPool.create(t, { name: 'features', disks: 0, raw: true });
-  await run('tar', ['-xJf', join(packageRoot, `test/golden/pool-features-${kind}.tar.xz`), '-C', pool.root]);
-  const definition = join(pool.root, 'config/features.json');
-  const text = (await readFile(definition, 'utf8')).replaceAll(`/tmp/golden-${kind}`, pool.root);
-  await writeFile(definition, kind === 'plain' ? text : text.replace(/s3:\/\/[^"]+/, await fillStore(t, join(pool.root, 'store'))));
-  pool.disks.push(...[1, 2, 3].map((number) => join(pool.root, `disk${number}`)));
+  const pool = await unpackPool(t, `pool-features-${kind}`);
+  if (kind === 'encrypted') {
+    const store = await TestStore.create(t);
+    await fillStore(store, join(pool.root, 'store'), 'features');
+    await editDefinition(pool, /s3:\/\/[^"]+/, store.address('features'));
+  }
   return { pool, answers: JSON.parse(await readFile(join(pool.root, 'answers.json'), 'utf8')) as Answers };
 }
 
@@ -89,17 +74,8 @@ async function expectFiles(t: Test, pool: TestPool): Promise<void> {
   const wrong: string[] = [];
   for (const [name, content] of FILES) if (!(await readFile(pool.at(name))).equals(content)) wrong.push(name);
   t.same(wrong, []);
-  t.match(await lstat(pool.at('docs/medium')), { mode: 0o100640, uid: 1234, gid: 5678 });
-  t.equal((await lstat(pool.at('large'))).nlink, 2);
-  t.equal(await readlink(pool.at('symlink')), 'docs/medium');
-  t.equal((await run('getfattr', ['--only-values', '-n', 'user.note', pool.at('docs/medium')])).stdout, 'kept');
-  t.match((await run('getfacl', ['-n', pool.at('docs/medium'), pool.at('docs')])).stdout, /^user:4321:r--$[^]*^default:group:8765:r-x$/m);
-  for (const name of ['tax', 'held', 'immutable']) await t.rejects(rm(pool.at('records', name)), { code: 'EPERM' }, name);
+  await expectAttributes(t, pool.mountpoint);
   await t.rejects(writeFile(pool.at('limited/excess'), Buffer.alloc(11 * 2 ** 20, 1), { flush: true }), /EDQUOT|error -122/);
-}
-
-async function contentOf(client: aws.S3Client, input: aws.GetObjectCommandInput): Promise<Buffer> {
-  return Buffer.from((await (await client.send(new aws.GetObjectCommand(input))).Body?.transformToByteArray()) ?? []);
 }
 
 async function expectObjects(t: Test, s3: S3Pool, answers: Answers): Promise<void> {
@@ -136,11 +112,6 @@ async function expectObjects(t: Test, s3: S3Pool, answers: Answers): Promise<voi
 async function hasSecrets(pool: TestPool, { admin, alice }: Answers): Promise<boolean> {
   const secrets = [admin, alice].flatMap(({ secretAccessKey }) => ['-e', secretAccessKey]);
   return (await run('grep', ['-rlF', '--exclude=ostraka.reserve', ...secrets, ...pool.disks], { mayFail: true })).stdout !== '';
-}
-
-async function expectClean(t: Test, pool: TestPool): Promise<void> {
-  const { code, stdout } = await pool.ostraka(['check', pool.name, '--data'], { mayFail: true });
-  t.equal(code, 0, code === 0 ? 'check finds nothing' : stdout);
 }
 
 for (const kind of ['encrypted', 'plain'] as const) {

@@ -1,26 +1,25 @@
 /**
- * Tests that clusters of release 0.2.0 open intact. Commit 89bcf40b wrote `golden/clusters-0.2.0.tar.xz`: a snapshot of the etcd of two
- * clusters, the objects of their stores, and the keys and ids that clients were given. Of their two nodes, one was stopped and the leader
- * was killed, so the last changes are only in etcd. Never regenerate the file with a later version.
+ * Tests that clusters of releases open intact. Each archive holds a snapshot of etcd, the objects of the stores, and the keys and ids that
+ * clients were given. The leaders were killed, so the last changes are only in etcd. Never regenerate an archive with a later version.
+ * - Commit 89bcf40b wrote `golden/clusters-0.2.0.tar.xz`. It has two clusters, in each of which a second node was stopped.
+ * - Commit 7e19a934 wrote `golden/cluster-ranges.tar.xz`. It moved one bucket to partition 0, and the keys of another from "m" on to 1.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
-import { lstat, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PutObjectCommand, S3, type GetObjectCommandInput } from '@aws-sdk/client-s3';
+import { S3, type GetObjectCommandInput } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../../src/base/package-root.js';
 import { readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
 import { BUCKET, killAllIn, TestStore } from '../../disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { extract, fillStore, STORE_ADDRESS } from '../../support/golden.js';
 import { leaveNothing } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import type { Credentials } from '../../support/s3-pool.js';
 
-/** The superblocks name this address, so the test needs a network of its own. */
-const STORE_ADDRESS = '127.0.0.1:9100';
 const S3_ADDRESS = '127.0.0.1:9001';
 const LIMIT_MS = 200_000;
 
@@ -49,20 +48,14 @@ function clientOf(t: Test, credentials: Credentials): S3 {
   return client;
 }
 
-async function unpack(t: Test): Promise<{ root: string; etcd: TestEtcd }> {
-  await run('ip', ['link', 'set', 'lo', 'up']);
+async function unpack(t: Test, store: TestStore, archive: string): Promise<{ root: string; etcd: TestEtcd }> {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-released-'));
   leaveNothing(root);
   t.teardown(() => rm(root, { recursive: true, force: true, maxRetries: 5 }));
-  await run('tar', ['-xJf', join(packageRoot, 'test/golden/clusters-0.2.0.tar.xz'), '-C', root]);
-  const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t, { listen: STORE_ADDRESS })]);
+  await extract(archive, root);
+  const etcd = await TestEtcd.start(t);
   await etcd.restore(join(root, 'etcd.db'));
-  await store.withClient(async (client) => {
-    for (const Key of await readdir(join(root, 'store'), { recursive: true })) {
-      const path = join(root, 'store', Key);
-      if ((await lstat(path)).isFile()) await client.send(new PutObjectCommand({ Bucket: BUCKET, Key, Body: await readFile(path) }));
-    }
-  });
+  await fillStore(store, join(root, 'store'));
   return { root, etcd };
 }
 
@@ -89,7 +82,8 @@ async function finishUpload(s3: S3, { Bucket, UploadId }: OldBucket): Promise<st
   return Body + filled('part 2', Bucket);
 }
 
-async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Promise<void> {
+/** Starts a node of the cluster. Each `start` is that of a new machine. */
+async function open(t: Test, root: string, etcd: TestEtcd, name: string) {
   const { buckets, ...keys } = JSON.parse(await readFile(join(root, `${name}.json`), 'utf8')) as Answers;
   const [admin, alice, node] = [clientOf(t, keys.admin), clientOf(t, keys.alice), new LoopbackNode(join(root, name), 'node1')];
   t.teardown(() => killAllIn(node.folder));
@@ -102,6 +96,11 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
     await until('all partitions are served', async () => (await admin.listBuckets()).Buckets?.length === 2, LIMIT_MS);
   };
   await start();
+  return { buckets, admin, alice, node, key, start };
+}
+
+async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Promise<void> {
+  const { buckets, admin, alice, node, key, start } = await open(t, root, etcd, name);
   const written = new Map<string, string>();
   for (const bucket of buckets) {
     await expectOldObjects(t, admin, alice, bucket);
@@ -136,7 +135,43 @@ async function upgrade(t: Test, root: string, etcd: TestEtcd, name: string): Pro
   }
 }
 
-t.test('the clusters of release 0.2.0 open and go on', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 900_000 }, async (t) => {
-  const { root, etcd } = await unpack(t);
+async function continueRanges(t: Test, store: TestStore): Promise<void> {
+  const name = 'ranges';
+  const { root, etcd } = await unpack(t, store, 'cluster-ranges');
+  const kv = await etcd.connect(name);
+  for (const partition of [0, 1]) t.ok((await readCheckpoint({ kv, partition })).runs.length > 1, 'the checkpoint has increments');
+  const { buckets, admin, alice, node, start } = await open(t, root, etcd, name);
+  t.match(await node.json('where', name, '/moved/z/large'), { blobs: [{ lender: 1 }] });
+  t.match(await node.json('where', `${name}.1`, '/split/z/large'), { blobs: [{ lender: 0 }] });
+  const written = new Map<string, string>();
+  for (const bucket of buckets) written.set(bucket.Bucket, await finishUpload(admin, bucket));
+  const expectAll = async (): Promise<void> => {
+    for (const bucket of buckets) {
+      const { Bucket, pool } = bucket;
+      await expectOldObjects(t, admin, alice, bucket);
+      const keys = (await admin.listObjectsV2({ Bucket })).Contents?.map(({ Key }) => Key);
+      t.same(keys, ['a/small', 'new', 'newest', 'report', 'unfinished', 'z/large']);
+      const contents = {
+        newest: filled('newest', Bucket),
+        unfinished: written.get(Bucket),
+        'z/large': filled('large', Bucket, 5 * 2 ** 20),
+      };
+      for (const [Key, content] of Object.entries(contents)) t.ok((await read(admin, { Bucket, Key })) === content, Key);
+      t.match(await node.json('check', pool, '--data'), { total: 0, metadata: { damaged: 0, unverified: 0 } });
+    }
+  };
+  await expectAll();
+  await node.ostraka(['bucket', 'move', name, 'moved', '--to', '1']);
+  await node.ostraka(['bucket', 'move', name, 'split', '--to', '0']);
+  await node.ostraka(['stop', name]);
+  await start();
+  await expectAll();
+}
+
+t.test('the clusters of releases open and go on', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 900_000 }, async (t) => {
+  await run('ip', ['link', 'set', 'lo', 'up']);
+  const store = await TestStore.create(t, { listen: STORE_ADDRESS });
+  await t.test('a split and a moved bucket', (t) => continueRanges(t, store));
+  const { root, etcd } = await unpack(t, store, 'clusters-0.2.0');
   for (const name of ['plain', 'encrypted']) await t.test(name, (t) => upgrade(t, root, etcd, name));
 });
