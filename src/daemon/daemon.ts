@@ -143,7 +143,7 @@ export class Daemon {
     const control = (call: Call): Promise<unknown> => recorder.run(call, () => front?.control(call, () => local(call)) ?? local(call));
     const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
     const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
-    const schedules = (this.#schedules = createSchedules(pool, audit, log, () => s3.settings?.region, front));
+    const schedules = (this.#schedules = createSchedules(pool, audit, log, () => s3.settings, front));
     const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
     const fixed = { ...services, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };
     const service = this.#service(pool, s3, monitoring);

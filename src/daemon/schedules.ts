@@ -19,7 +19,7 @@ export function createSchedules(
   pool: Pool,
   audit: AuditLog,
   log: Log,
-  region: () => string | undefined,
+  s3Settings: () => { readonly region?: string | undefined; readonly blockPublicAccess?: boolean | undefined } | undefined,
   front?: PartitionFront,
 ): Schedules {
   const { objects, snapshots, activity } = pool.namespace;
@@ -35,8 +35,8 @@ export function createSchedules(
       keepsAll: pool.undecided,
       bases: () => sentBases(pool.index),
     }),
-    backups: new BackupService(parts),
-    targets: new TargetService({ ...parts, region: () => region() ?? DEFAULT_REGION }),
+    backups: new BackupService({ ...parts, blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true }),
+    targets: new TargetService({ ...parts, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
     migrations: new MigrationService(parts),
   };
 }

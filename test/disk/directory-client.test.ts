@@ -157,5 +157,5 @@ t.test("the unreadable directory of one run hides only that run's packs", async 
   };
   const listing = new DirectoryListing(held, systemClock);
   t.same((await listing.page({ prefix: 'packs/' })).objects, [{ key: 'packs/2/b', bytes: 1 }]);
-  await t.rejects(listing.page({ prefix: 'log/' }), { hint: /fsck/ });
+  await t.rejects(listing.page({ prefix: 'log/' }), { code: 'EIO', hint: /fsck/ });
 });

@@ -105,6 +105,10 @@ export class TableView<T extends Tables | StagedTables> implements AccountView {
     return [...this.tables.users.values()];
   }
 
+  deletedUsers(): rows.DeletedUserRow[] {
+    return [...this.tables.deletedUsers.values()];
+  }
+
   group(name: string): Group | undefined {
     return this.tables.groups.get(name);
   }

@@ -31,6 +31,8 @@ export const KEY_ID = /^[\w+.@-]{3,128}$/;
 export interface AccountView {
   user(name: string): User | undefined;
   users(): User[];
+  /** Their names stay reserved. */
+  deletedUsers(): { readonly name: string }[];
   group(name: string): Group | undefined;
   groups(): Group[];
   role(name: string): Role | undefined;

@@ -18,6 +18,8 @@ export const identityOf = ({ btime }: { readonly btime: Time | undefined }): str
 export const barrierOf = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
   [identityOf(row), row.uid, row.gid, row.mode].join(' ');
 
+export const ownerOfBarrier = (barrier: string): number => Number(barrier.split(' ')[1]);
+
 const limit = v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1));
 /** Each has its holder, and the limits of the bytes and of the inodes. */
 export const quotasSchema = v.pipe(v.array(v.tuple([text, limit, limit])), v.maxLength(QUOTAS_MAX));
@@ -36,9 +38,15 @@ export type TreeSettings = Infer<typeof treeSettingsSchema>;
 export const restorePlanSchema = v.object({
   /** A plain copy has no locks, buckets, older versions or S3 ACLs. */
   isCopy: flag,
-  /** The tree had a private directory above it, which it lacks now. */
+  /** The new place may admit users whom the originals keep out, so the top directory is closed. */
   isExposed: flag,
-  /** The directory of this pool that the top may be a copy of, or 0. The permissions of the originals limit those of their copies. */
+  /** The users who may own a closed top. It goes to the first, unless it belongs to one of them. */
+  keepers: v.array(integer(0)),
+  /** The `accessText` of the private directory that the top replaces. A top with another one is closed. */
+  replaced: v.optional(text),
+  /** The Block Public Access settings that each bucket gets, as it stores them. */
+  publicBlocks: v.optional(text),
+  /** The directory of this pool that the top may be a copy of, or 0. The originals limit the permissions of their copies. */
   original: integer(0),
   /** The S3 users of this pool who must not get what the source gave to users of their names. */
   strangers: texts,

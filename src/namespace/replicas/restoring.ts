@@ -16,6 +16,7 @@ import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { toText } from '../objects/keys.js';
 import { removeGrants } from '../snapshots/restored-buckets.js';
 import { nameOf } from '../transactions/entry-names.js';
+import { accessText, madePrivate } from '../tree/private-paths.js';
 import { restoreAccess } from '../tree/restored-access.js';
 import type { ApplyPlan, ApplyStep } from './apply-step.js';
 import { holdLifecycles } from './held-lifecycles.js';
@@ -86,16 +87,21 @@ export class Restoring {
   /** Decides the permissions of the last node, whose extended attributes are complete. It can be repeated. */
   async endNode(step: ApplyStep): Promise<void> {
     const { change, links } = step;
-    const { isCopy } = this.plan;
+    const { isCopy, isExposed, original, replaced } = this.plan;
     const { node } = step.cursor;
-    const isExposed = this.plan.isExposed && node === this.applying.directory;
-    let row = node !== 0 && (isCopy || isExposed) ? await change.inode(node) : undefined;
+    const { directory } = this.applying;
+    let row = node !== 0 && (isCopy || node === directory) ? await change.inode(node) : undefined;
     if (row === undefined || !hasName(row) || row.parent === links.holding) return;
     const { path, ino } = await this.#counterpart(step, row);
     const found = ino === 0 ? undefined : await change.inode(ino);
     const present = found && identityOf(found) === identityOf(row) && fileType(found.mode) === fileType(row.mode) ? [found] : [];
-    if (isExposed || present.length > 0) {
-      const made = await restoreAccess(change, change, { source: row, row }, { present, isExposed, isOriginal: true, keepsS3Acl: true });
+    if (present.length > 0) {
+      const made = await restoreAccess(
+        change,
+        change,
+        { source: row, row },
+        { present, isExposed: false, isOriginal: true, keepsS3Acl: true },
+      );
       ({ row } = made);
       this.parts.xattrs.changedBy(change, node);
       for (const { reason } of made.reductions)
@@ -108,6 +114,21 @@ export class Restoring {
     // A copy is new to the lifecycle rules of a bucket into which it is moved.
     const now = this.parts.clock.now();
     change.putInode(isDirectory(row.mode) ? row : changedInode({ ...row, btime: now }, { ctime: now }));
+    const opensTop = node === directory && (isExposed || (replaced !== undefined && replaced !== (await accessText(change, row))));
+    // An original that was moved or replaced may be closed now, wherever it is.
+    if (opensTop || (original !== 0 && present.length === 0)) await this.#closeTop(step);
+  }
+
+  async #closeTop({ change, links }: ApplyStep): Promise<void> {
+    const [top, { keepers }] = [await links.row(this.applying.directory), this.plan];
+    const uid = keepers.includes(top.uid) ? top.uid : (keepers[0] ?? 0);
+    if (uid === top.uid && (top.mode & 0o077) === 0) return;
+    change.putInode(changedInode(await madePrivate(change, top), { uid }));
+    this.parts.xattrs.changedBy(change, top.ino);
+    const before = `It had the owner ${top.uid} and the mode ${(top.mode & 0o7777).toString(8)}.`;
+    this.applying.note(
+      `Only the user ${uid} can enter the restored directory, because others may have no access to the originals. ${before}`,
+    );
   }
 
   async #counterpart(step: ApplyStep, row: InodeRow): Promise<Counterpart> {
@@ -135,6 +156,10 @@ export class Restoring {
       return undefined;
     }
     const settings = new Map(carried.settings);
+    if (this.plan.publicBlocks !== undefined) {
+      settings.set(ACCESS_SETTINGS.publicBlocks, this.plan.publicBlocks);
+      note('The restored buckets have Block Public Access, because their server had it.');
+    }
     const owner = this.#strangers.has(carried.owner) ? '' : carried.owner;
     const leftOut = [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl].some((each) => this.#namesStranger(settings.get(each)))
       ? removeGrants(settings)

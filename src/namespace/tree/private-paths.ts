@@ -23,6 +23,11 @@ export async function admitsEveryone(from: Rows, row: InodeRow): Promise<boolean
   return isOpenMode(row.mode) && (await xattrOf(from, row, ACCESS_ACL)) === undefined;
 }
 
+/** Two inodes with the same text admit the same users. */
+export async function accessText(from: Rows, row: InodeRow): Promise<string> {
+  return [row.uid, row.gid, row.mode, (await xattrOf(from, row, ACCESS_ACL))?.toString('hex')].join(' ');
+}
+
 /** Returns true if a directory with this mode admits everyone, unless it has an ACL. */
 export const isOpenMode = (mode: number): boolean => (mode & 0o055) === 0o055;
 

@@ -1,14 +1,14 @@
 /** What a point carries apart from its tree and the accounts, as JSON. A pool that receives it keeps it with the state, for a restore. */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
-import { type Infer, integer, text, texts } from '../../base/data/schemas.js';
+import { flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { BLOB_SHARDS_MAX, CHANGE_STEP_BYTES, MiB } from '../../base/limits.js';
 import { COMPRESSION_LEVEL_MAX } from '../../base/values/compression.js';
 import { decodeReceived, encodeReceived, receivedKey } from '../../index/schema/replica-rows.js';
-import { barriersSchema, quotasSchema, treeSettingsSchema } from '../../namespace/api/restore-plan.js';
+import { barriersSchema, identityOf, quotasSchema, treeSettingsSchema } from '../../namespace/api/restore-plan.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
-import { CLASSES_MAX } from '../../namespace/limits.js';
+import { ACCOUNT_LIMITS, CLASSES_MAX } from '../../namespace/limits.js';
 import { TARGETS_MAX } from '../../namespace/outbox/limits.js';
 import { barriersAbove, readSettings } from '../../namespace/replicas/tree-settings.js';
 import { rowAt } from '../../namespace/replicas/tree-states.js';
@@ -34,7 +34,12 @@ const carriedSchema = v.object({
   /** The id of the pool in which the state arose, and the path of the tree there. */
   pool: text,
   path: texts,
+  /** That of the tree's directory, which a full restore keeps. */
+  identity: text,
   barriers: barriersSchema,
+  /** These two keep the grants of restored buckets from reaching new users. */
+  blocksPublicAccess: flag,
+  deletedUsers: v.pipe(texts, v.maxLength(ACCOUNT_LIMITS.userNames)),
   settings: treeSettingsSchema,
   ownerQuotas: quotasSchema,
   classes: v.pipe(v.array(classSchema), v.maxLength(CLASSES_MAX)),
@@ -68,7 +73,7 @@ function bounded(json: string, bytesMax: number): string {
 
 /** It only reads. */
 export async function exportDefinitions(site: Site, snapshot: Snapshot, path: readonly string[], withSecrets: boolean): Promise<string> {
-  const { metadataStore, outbox } = site.pool.namespace;
+  const { metadataStore, objects, outbox } = site.pool.namespace;
   const state = stateAt(site, snapshot);
   const settings = await readSettings(state, stored(path), metadataStore.classes, site.clock);
   const named = new Set(settings.rules.flatMap(({ notification }) => notification.map(({ target }) => target)));
@@ -76,6 +81,9 @@ export async function exportDefinitions(site: Site, snapshot: Snapshot, path: re
     version: 1,
     pool: site.id,
     path: [...path],
+    identity: identityOf((await rowAt(state, stored(path))) ?? { btime: undefined }),
+    blocksPublicAccess: site.blocksPublicAccess?.() === true,
+    deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),
     barriers: await barriersAbove(state, stored(path)),
     settings,
     ownerQuotas: [...metadataStore.ownerQuotas.rows].map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, bytesMax, inodesMax]),

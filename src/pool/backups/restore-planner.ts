@@ -3,12 +3,15 @@
  * other restore makes a plain copy, as one from a snapshot to another path does.
  */
 import type { Buffer } from 'node:buffer';
+import { must } from '../../base/assert.js';
 import { refuse, orElse, ignoreFailure } from '../../base/errors.js';
+import { ownUid } from '../../config/folders.js';
+import { PUBLIC_BLOCKS } from '../../frontend/s3/access/bucket-rules.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
-import type { RestorePlan, TreeSettings } from '../../namespace/api/restore-plan.js';
+import { identityOf, ownerOfBarrier, type RestorePlan, type TreeSettings } from '../../namespace/api/restore-plan.js';
 import { barriersAbove, directoriesOn, settingsWithin } from '../../namespace/replicas/tree-settings.js';
 import { rowAt } from '../../namespace/replicas/tree-states.js';
-import { admitsEveryone, admitsOnly } from '../../namespace/tree/private-paths.js';
+import { accessText, admitsEveryone, admitsOnly } from '../../namespace/tree/private-paths.js';
 import { ownUsers } from '../../replication/accounts.js';
 import { type Carried, parseDefinitions, stateAt } from './carried-definitions.js';
 import { type Definer, RestoredDefinitions } from './restored-definitions.js';
@@ -72,7 +75,8 @@ export class RestorePlanner {
     const [bucket] = rows.flatMap(({ ino }) => metadataStore.buckets.get(ino) ?? []);
     // The buckets of a restore that the pool is completing are that restore's own.
     const isChanging = metadataStore.replicas.changing?.directory === rows.at(-1)?.ino;
-    if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn))
+    const wasInBucket = (bucket?.createdSeconds ?? 0) <= this.download.outgoing.transfer.target.createdSeconds;
+    if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn && wasInBucket))
       refuse(
         'EINVAL',
         `${shown(into)} is in the bucket "${bucket.name}", whose users could read the files, and whose rules could delete them`,
@@ -92,15 +96,25 @@ export class RestorePlanner {
     const accounts = await download.accounts();
     this.notes.push(...(await site.importAccounts(download.outgoing.transfer.source, accounts, options.accounts)));
     const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
-    const original = isCopy && !this.#isInPlace ? await this.#original() : 0;
-    const isExposed = !options.exact && (await this.#isExposed(destination));
+    const hasOriginals = await this.#hasOriginals();
+    const isBeside = isCopy && hasOriginals && !this.#isInPlace;
+    const original = isBeside ? await this.#original() : 0;
+    const blocks = this.#carried?.blocksPublicAccess === true && site.blocksPublicAccess?.() !== true;
+    if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0)
+      this.#note("The copies count against their owners' quotas until you delete them.");
     return {
-      isCopy,
-      isExposed,
-      original,
-      strangers,
+      ...{ isCopy, original, strangers, publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined },
+      ...(options.exact ? { isExposed: false, keepers: [] } : await this.#exposure(destination, hasOriginals, isBeside && original === 0)),
       settings: isCopy ? undefined : await this.#define(strangers),
     };
+  }
+
+  /** Returns true in the pool that made the point, and in one that was restored from it. */
+  async #hasOriginals(): Promise<boolean> {
+    const { path = [], identity = '' } = this.#carried ?? {};
+    const rows = await directoriesOn(stateAt(this.site), stored(path));
+    // A point without an identity may be of this tree, unless the pool holds nothing but the restore.
+    return this.#isOwn || (identity === '' ? (rows[0]?.size ?? 0) > 1 : rows.some((row) => identityOf(row) === identity));
   }
 
   /** The top of a single file is its directory. */
@@ -117,23 +131,33 @@ export class RestorePlanner {
     );
   }
 
-  /** Returns true if a directory above the originals kept or keeps users out, and nothing above the new files stands for it. */
-  async #isExposed(destination: readonly InodeRow[]): Promise<boolean> {
+  /**
+   * The files are exposed if a directory above the originals kept or keeps users out, and nothing above the new files stands for it.
+   * @param isMoved the originals are not at their path any more
+   */
+  async #exposure(
+    destination: readonly InodeRow[],
+    hasOriginals: boolean,
+    isMoved: boolean,
+  ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
     const { site, download, options } = this;
-    const [live, parents, top] = [stateAt(site), destination.slice(0, -1), destination.at(-1)];
-    if (parents.some((row) => admitsOnly(row, 0))) return false;
-    // The operator has prepared a private directory, whose permissions the restore replaces.
-    const isPrepared = top !== undefined && site.pool.namespace.metadataStore.replicas.get(top.ino)?.receipt?.madeDirectory !== true;
-    if (this.isCopy && isPrepared && !(await admitsEveryone(live, top))) return true;
+    const [live, parents, top] = [stateAt(site), destination.slice(0, -1), must(destination.at(-1), 'the root')];
+    const operator = ownUid();
+    if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
+    const isPrepared = site.pool.namespace.metadataStore.replicas.get(top.ino)?.receipt?.madeDirectory !== true;
+    const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessText(live, top) : undefined;
+    const present = await barriersAbove(live, stored(options.into));
     const barriers = [
       ...(this.#carried?.barriers ?? (this.#origin.length - options.path.length > 1 ? UNKNOWN : [])),
       ...(download.barriers ?? (options.path.length > 0 ? UNKNOWN : [])),
-      ...(this.#isOwn ? await barriersAbove(live, stored(this.#origin)) : []),
-    ];
+      ...(hasOriginals ? await barriersAbove(live, stored(this.#origin)) : []),
+    ].filter((barrier) => !present.includes(barrier));
     if (barriers.includes(''))
       this.#note('The backup does not say who could enter the directories above these files, so they count as private.');
-    const present = await barriersAbove(live, stored(options.into));
-    return barriers.some((barrier) => !present.includes(barrier));
+    // The owner of the top may be one of those who are kept out, unless all those directories are that user's too.
+    const owners = new Set([...barriers.map(ownerOfBarrier), ...(replaced === undefined ? [] : [top.uid])]);
+    const keepers = [operator, ...(owners.size === 1 ? [...owners].filter(Number.isInteger) : [])];
+    return { isExposed: isMoved || barriers.length > 0, keepers, replaced };
   }
 
   async #define(strangers: readonly string[]): Promise<TreeSettings | undefined> {
@@ -145,6 +169,7 @@ export class RestorePlanner {
     }
     const definitions = new RestoredDefinitions(this.site, definer, carried, this.#note);
     await definitions.classes();
+    await definitions.deletedUsers();
     if (into.length === 0) await definitions.ownerQuotas(strangers);
     else if (carried.ownerQuotas.length > 0 && !this.#isOwn)
       this.#note('The quotas of users, uids and gids concern a whole pool, so only a restore into / brings them back.');

@@ -37,6 +37,19 @@ export class RestoredDefinitions {
     }
   }
 
+  /** Reserves the names, to which restored ACLs and policies may still grant access. */
+  async deletedUsers(): Promise<void> {
+    const { accounts } = this.site.pool.namespace.objects;
+    const taken = new Set([...accounts.users(), ...accounts.deletedUsers()].map(({ name }) => name));
+    for (const name of this.carried.deletedUsers.filter((each) => !taken.has(each)))
+      await accounts
+        .edit(
+          (edit) =>
+            edit.user(name) ?? edit.deleteUser(edit.putUser({ name, uid: 0, gid: 0, policies: [], groups: [], disabled: true }).name),
+        )
+        .catch(this.#leftOut(`The reserved name "${name}"`));
+  }
+
   async ownerQuotas(strangers: readonly string[]): Promise<void> {
     const { ownerQuotas, metadataStore } = this.site.pool.namespace;
     const others = new Set(strangers.map((name) => `user:${name}`));

@@ -18,6 +18,8 @@ export interface SiteOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Whether the S3 server blocks public access to all buckets. */
+  readonly blocksPublicAccess?: (() => boolean) | undefined;
 }
 
 /** One piece of work. Its signal aborts, with an OperatingError, when its command ends or the daemon stops. */
@@ -36,10 +38,11 @@ export class Site implements SiteOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly blocksPublicAccess: SiteOptions['blocksPublicAccess'];
   readonly #imports = new Mutex();
 
   constructor(options: SiteOptions) {
-    ({ pool: this.pool, clock: this.clock, random: this.random, log: this.log } = options);
+    ({ pool: this.pool, clock: this.clock, random: this.random, log: this.log, blocksPublicAccess: this.blocksPublicAccess } = options);
   }
 
   get id(): Uuid {

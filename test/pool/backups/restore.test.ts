@@ -103,6 +103,53 @@ t.test('a copy is no more open than its original was or is', async (t) => {
   t.equal(await modeAt(other, 'above'), 0o700, 'a directory above the backup counts too');
 });
 
+t.test('the restored directory is closed wherever it could admit a user who is kept out now', async (t) => {
+  const { world, nas } = await pair(t);
+  const { namespace } = nas.pool;
+  const chmod = async ({ pool }: Machine, path: string, mode: number, uid = 0) =>
+    pool.namespace.setattr(await inoAt(pool, path), { mode, uid }, root);
+  for (const name of ['a', 'b', 'c']) await nas.write('f', 10, await mkdir(nas, await mkdir(nas, ROOT, name), 'in'));
+  await chmod(nas, 'a/in', 0o755, 4321);
+  await nas.copy();
+  await world.pass(5000);
+  const rebuilt = await world.start('rebuilt');
+  await restoreTo(rebuilt, '');
+  const accessOf = async (machine: Machine, into: string, path: string): Promise<unknown> => {
+    await restoreTo(machine, into, { path: path.split('/') });
+    return [await modeAt(machine, into), (await machine.pool.namespace.getattr(await inoAt(machine.pool, into))).uid];
+  };
+  const closed = [0o700, process.geteuid?.()];
+  for (const machine of [nas, rebuilt]) {
+    t.same(await accessOf(machine, 'r1', 'a/in'), [0o755, 4321], 'nothing has changed');
+    await chmod(machine, 'a', 0o700);
+    t.same(await accessOf(machine, 'r2', 'a/in'), closed, 'its owner is kept out');
+    await chmod(machine, 'a', 0o700, 4321);
+    t.same(await accessOf(machine, 'r3', 'a/in'), [0o700, 4321], 'its owner keeps the others out');
+  }
+  await namespace.rename(await inoAt(nas.pool, 'b'), 'in', await inoAt(nas.pool, 'a'), 'sealed', { noReplace: false, exchange: false });
+  t.same([await accessOf(nas, 'r4', 'b'), await accessOf(nas, 'r5', 'b/in')], [closed, closed], 'an original has moved');
+  await chmod(nas, 'b', 0o750);
+  t.same(await accessOf(nas, 'b', 'b'), closed, 'the emptied directory was tightened');
+  await namespace.unlink(await inoAt(nas.pool, 'c/in'), 'f', root);
+  await namespace.objects.buckets.create({ name: 'site', owner: '', creator: owner, directory: await inoAt(nas.pool, 'c') });
+  await t.rejects(accessOf(nas, 'c/in', 'c/in'), { message: /is in the bucket "site"/ }, 'the files were never in that bucket');
+});
+
+t.test("a full restore keeps the server's block of public access, and the names of deleted users", async (t) => {
+  const { world, nas } = await furnished(t);
+  const smith = { name: 'smith', ...owner, policies: [], groups: [], disabled: false };
+  await nas.pool.namespace.objects.accounts.edit((edit) => edit.deleteUser(edit.putUser(smith).name));
+  Object.assign(nas.site, { blocksPublicAccess: () => true });
+  await nas.copy();
+  const fresh = await world.start('fresh');
+  await restoreTo(fresh, '');
+  t.match(docsOf(fresh).settings.get('public-access-block'), 'RestrictPublicBuckets');
+  await t.rejects(
+    fresh.pool.namespace.objects.accounts.edit((edit) => edit.putUser(smith)),
+    { code: 'EEXIST' },
+  );
+});
+
 t.test('a drill leaves nothing once it is deleted', async (t) => {
   const { nas } = await furnished(t);
   const { namespace, index } = nas.pool;
@@ -113,7 +160,7 @@ t.test('a drill leaves nothing once it is deleted', async (t) => {
   };
   const before = await state();
   await t.rejects(restoreTo(nas, 'docs/old'), { message: /is in the bucket "docs"/ });
-  t.match(await restoreTo(nas, 'drill', { path: ['docs'] }), { notes: { length: 3 } });
+  t.match(await restoreTo(nas, 'drill', { path: ['docs'] }), { notes: { length: 4 } });
   await namespace.unlink(await inoAt(nas.pool, 'drill'), 'tax', root);
   await namespace.rmdir(ROOT, 'drill', root);
   t.same(await state(), before);

@@ -75,7 +75,7 @@ which opens them to no new user and can be deleted again.`,
   reportIncomplete(
     output,
     result.incomplete,
-    'All other files are restored. A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. An earlier point or another backup may have it.',
+    'All other files are restored. A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. An earlier point or another backup may have it. Until you repair or delete them, the backups of this pool lack them too.',
   );
   output.result({ pool, ...result });
 });
