@@ -261,7 +261,7 @@ export const SENT_RANGES_MAX = 2 ** 20;
 /** The chunks that a receiver remembers, at 16 bytes each. They describe 4 TiB of large files, or two million small ones. */
 export const SPOOLED_CHUNKS_MAX = 2 ** 22;
 /** The least size of a range that those tables take while they are half empty, and when they are nearly full. */
-export const SHARED_BYTES_MIN = PACK_EXTENT_BYTES_MIN;
+export const SHARED_BYTES_MIN = 512;
 export const SHARED_BYTES_MAX = 1 * MiB;
 /** The blobs that an incremental sender looks for in its base, at about 100 bytes each. */
 export const BASE_SEARCH_BLOBS_MAX = 2 ** 18;

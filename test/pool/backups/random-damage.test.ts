@@ -46,13 +46,13 @@ async function change(nas: Machine, model: Model, random: Random, round: number)
     const [parent, [old = '', digest = ''] = []] = [await inoAt(namespace, [folder]), [...model][random.below(model.size || 1)]];
     const [, oldFolder = '', oldName = ''] = old.split('/');
     const kind = old === '' ? 9 : random.below(round === 0 ? 40 : 5);
-    if (kind === 0) await Promise.all([namespace.unlink(await inoAt(namespace, [oldFolder]), oldName), model.delete(old)]);
-    else if (kind === 1)
-      await Promise.all([
-        namespace.link(await inoAt(namespace, [oldFolder, oldName]), parent, name),
-        model.set(`/${folder}/${name}`, digest),
-      ]);
-    else model.set(`/${folder}/${name}`, await writeNoise(nas, name, random.below(kind === 2 ? 200_000 : 2000), parent));
+    if (kind === 0) {
+      await namespace.unlink(await inoAt(namespace, [oldFolder]), oldName);
+      model.delete(old);
+    } else if (kind === 1) {
+      await namespace.link(await inoAt(namespace, [oldFolder, oldName]), parent, name);
+      model.set(`/${folder}/${name}`, digest);
+    } else model.set(`/${folder}/${name}`, await writeNoise(nas, name, random.below(kind === 2 ? 200_000 : 2000), parent));
   }
 }
 

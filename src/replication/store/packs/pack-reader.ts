@@ -183,7 +183,10 @@ export class PackReader {
         const bytes = all.reduce((sum, { object }) => sum + object.bytes, KiB);
         this.#damaged.set(id, Promise.resolve(all), { size: Math.min(bytes, limits.DAMAGED_CACHE_BYTES) });
       },
-      () => this.#damaged.delete(id),
+      (thrown: unknown) => {
+        ignoreFailure(thrown);
+        this.#damaged.delete(id);
+      },
     );
     return found;
   }
