@@ -67,7 +67,11 @@ function writeLarge(folder: string, flags: string, first: number, count: number)
 
 const TREES: Readonly<Record<string, Tree>> = {
   small: {
-    titles: [`first copy of ${files} files of ${formatBytes(fileBytes)}`, `${CHANGED_FILES} of ${files} files changed`, `restore of ${files} files`],
+    titles: [
+      `first copy of ${files} files of ${formatBytes(fileBytes)}`,
+      `${CHANGED_FILES} of ${files} files changed`,
+      `restore of ${files} files`,
+    ],
     changedBytes: CHANGED_FILES * fileBytes,
     lastFile: (folder) => smallFile(folder, files - 1),
     build(folder) {
@@ -83,7 +87,11 @@ const TREES: Readonly<Record<string, Tree>> = {
     },
   },
   large: {
-    titles: [`first copy of a file of ${formatBytes(largeMiB * MiB)}`, `1 MiB of ${formatBytes(largeMiB * MiB)} changed`, `restore of ${formatBytes(largeMiB * MiB)}`],
+    titles: [
+      `first copy of a file of ${formatBytes(largeMiB * MiB)}`,
+      `1 MiB of ${formatBytes(largeMiB * MiB)} changed`,
+      `restore of ${formatBytes(largeMiB * MiB)}`,
+    ],
     changedBytes: MiB,
     lastFile: (folder) => join(folder, 'file'),
     build: (folder) => writeLarge(folder, 'w', 0, largeMiB),
@@ -120,12 +128,12 @@ function removeLater(t: Teardown, folder: string): void {
 }
 
 async function startReceiver(t: Teardown, receiver: TestPool): Promise<void> {
-    await receiver.init();
-    await receiver.mount();
-    t.teardown(async () => {
-      await receiver.ostraka(['unmount', receiver.name], { limitMs: LIMIT_MS });
-      await receiver.ostraka(['destroy', receiver.name, '--confirm', receiver.name], { limitMs: LIMIT_MS });
-    });
+  await receiver.init();
+  await receiver.mount();
+  t.teardown(async () => {
+    await receiver.ostraka(['unmount', receiver.name], { limitMs: LIMIT_MS });
+    await receiver.ostraka(['destroy', receiver.name, '--confirm', receiver.name], { limitMs: LIMIT_MS });
+  });
 }
 
 const endpointOf = ({ port }: Peer): string => `http://127.0.0.1:${port}`;
@@ -263,9 +271,9 @@ async function main(t: Teardown): Promise<void> {
   (await minio.client()).close();
   const { accessKeyId, secretAccessKey } = minio.credentials;
   for (const { env } of [source, receiver]) {
- for (const name of Object.keys(env)) if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
-  Object.assign(env, { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_EC2_METADATA_DISABLED: 'true' });
-}
+    for (const name of Object.keys(env)) if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
+    Object.assign(env, { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey, AWS_EC2_METADATA_DISABLED: 'true' });
+  }
   (await TestSshd.start(t, receiver.env)).admit(source.env);
   await writeFile(source.keyFile, randomBytes(32).toString('hex'), { mode: 0o600 });
   await mkdir(source.scratch(), { recursive: true });

@@ -101,9 +101,9 @@ exist already. They take effect within a minute: try --dry-run first.`,
   remoteCommand('confirm', 'let the rules that a restore has held take effect', {
     takes: { ...POOL, '[BUCKET]': 'the bucket', '--all': 'confirm the rules of all buckets' },
     help: `
-A restore, a rollback or a promotion holds the rules that it brings back, because
-they could delete the files again. "ostraka lifecycle run --dry-run" lists what
-they would do. They take effect within a minute of this command.`,
+A restore, a rollback or a promotion holds the rules that it brings back,
+because they could delete the files again. "ostraka lifecycle run --dry-run"
+lists what they would do. They take effect within a minute of this command.`,
     examples: ['photos backups', 'photos --all'],
   }).action(async ({ output, pool, open }, { bucket: name, all = false }) => {
     if (all === (name !== undefined)) refuse('EINVAL', 'give either the name of a bucket or --all');
