@@ -34,10 +34,9 @@ export const restoreOperations = [
       const { backups } = host;
       const { name, address: from } = request;
       if ((name === undefined) === (from === undefined)) refuse('EINVAL', 'the request needs either "name" or "address"');
-      const access =
-        name === undefined ? { ...request, address: normaliseTarget(from ?? '') } : (await backups.definitions.get(name)).target;
-      const own = name !== undefined &&
-        request.source === undefined && { source: backups.site.id, lastState: (await backups.definitions.get(name)).lastState };
+      const backup = name === undefined ? undefined : await backups.definitions.get(name);
+      const access = backup?.target ?? { ...request, address: normaliseTarget(from ?? '') };
+      const own = backup !== undefined && request.source === undefined && { source: backups.site.id, lastState: backup.lastState };
       const definer: Definer = {
         defineClass: async (wanted) => {
           const [members, { classes }] = [membersOf(host.pool, 'storage classes cannot be changed'), host.pool.namespace];

@@ -105,11 +105,8 @@ export class BackupCopies {
     let [start, isProved] = [offset, true];
     for (const { bytes: length, data } of lost.pieces) {
       const range = { start, end: (start += length) };
-      const copy = whole
-        ? { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) }
-        : data
-          ? undefined
-          : await this.#read(candidate, range);
+      let copy = whole && { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) };
+      if (data === undefined) copy ??= await this.#read(candidate, range);
       const part = data ?? copy?.data;
       if (part?.length !== length || copy?.data.equals(part) === false) return undefined;
       if (!isSame && copy !== undefined && (copy.size !== inode.size || !sameTime(copy.mtime, inode.mtime))) return undefined;

@@ -4,6 +4,7 @@
  * learns of another writer's packs by listing the log, and therefore finds them.
  */
 import type { Clock } from '../../base/async/clock.js';
+import { countBelow } from '../../base/data/sorted.js';
 import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { type HeldDirectory, isUnreadable } from '../device/held-directory.js';
 import type { ListedObject, ListedPage, ListOptions } from './object-client.js';
@@ -24,17 +25,6 @@ const NO_OBJECT =
 function split(key: string): [folder: string, name: string] {
   const at = key.lastIndexOf('/') + 1;
   return [key.slice(0, at), key.slice(at)];
-}
-
-/** Returns the index of the first name that does not sort before `name`. */
-function indexOf(names: readonly string[], name: string): number {
-  let [low, high] = [0, names.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((names[middle] ?? '') < name) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 /** Appends the names of objects in order. A long list is divided by the character at `depth`, so that the event loop can run. */
@@ -66,7 +56,7 @@ export class DirectoryListing {
   async note(key: string, exists: boolean): Promise<void> {
     const [folder, name] = split(key);
     const names = (await this.#cache.get(folder)?.catch(ignoreFailure)) ?? [];
-    const at = indexOf(names, name);
+    const at = countBelow(names, name);
     names.splice(at, Number(names[at] === name), ...(exists ? [name] : []));
   }
 
@@ -105,7 +95,7 @@ export class DirectoryListing {
     const names = await this.#names(folder);
     const [last = ''] = after.startsWith(folder) ? after.slice(folder.length).split('/') : [];
     for (let from = last > start ? last : start; ;) {
-      const at = indexOf(names, from);
+      const at = countBelow(names, from);
       const batch = names.slice(at, at + BATCH_NAMES).filter((name) => name.startsWith(start));
       if (batch.length === 0) return;
       for (const [name, found] of await Promise.all(batch.map(async (each) => [each, await this.#stat(folder + each)] as const))) {

@@ -1,5 +1,6 @@
 /** The metrics that come from a status report: problems, redundancy, space, copies and the state of each disk. */
 import type { BackupReport } from '../../pool/backups/backup-report.js';
+import { isAtRisk } from '../../pool/backups/damage-text.js';
 import type { QuotaFigures } from '../api/quota-share.js';
 import type { TargetReport } from '../../pool/targets/target-report.js';
 import type { DiskReport, ProblemCode, ShownDiskState, StatusReport } from '../api/status-report.js';
@@ -112,7 +113,7 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   perBackup('overdue', 'Whether the last good copy is older than two intervals.', (each) => each.overdue);
   perBackup('failed', 'Whether the last run or check of a backup has failed.', (each) => each.last_failure !== null);
   perBackup('damaged', 'Whether a backup has damage that is not repaired.', (each) => !!each.damage);
-  perBackup('at_risk', "Whether a setting of a backup's bucket will harm it.", (each) => !!each.risks?.some(({ certain }) => certain));
+  perBackup('at_risk', "Whether a setting of a backup's bucket will harm it.", isAtRisk);
   perBackup('verified_timestamp_seconds', 'When the whole backup was last read back, or 0.', (each) => each.verified_at ?? 0);
   perBackup('running', 'Whether a backup is running.', (each) => each.running !== null);
   perBackup('progress_ratio', 'The part of the present step that is done.', (each) => each.running?.fraction);

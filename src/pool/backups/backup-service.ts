@@ -136,6 +136,10 @@ export class BackupService implements CopiesReporter {
     return withTarget(access, { ...work, random: this.site.random, limit }, use);
   }
 
+  #withTargetOf<T>({ target, limit, parityPercent }: Backup, work: Work, use: (target: Target) => Promise<T>): Promise<T> {
+    return this.withTarget(target, limit, { ...work, parityPercent }, use);
+  }
+
   /** Works like `withTarget`, for a restore. If the target is that of a backup of this pool, the damage that it meets goes on record. */
   async readFrom<T extends Pick<RunResult, 'incomplete'>>(
     access: TargetAccess,
@@ -244,15 +248,10 @@ export class BackupService implements CopiesReporter {
       const backup = await definitions.get(name);
       let isOpen = false;
       try {
-        const result = await this.withTarget(
-          backup.target,
-          backup.limit,
-          { ...work, parityPercent: backup.parityPercent },
-          async (target) => {
-            isOpen = true;
-            return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force, isScheduled }).run();
-          },
-        );
+        const result = await this.#withTargetOf(backup, work, async (target) => {
+          isOpen = true;
+          return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force, isScheduled }).run();
+        });
         this.#retries.delete(name);
         site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
         return result;
@@ -295,7 +294,7 @@ export class BackupService implements CopiesReporter {
     return this.#own(name, work, false, async () => {
       const backup = await this.definitions.get(name);
       let isOpen = false;
-      return this.withTarget(backup.target, backup.limit, { ...work, parityPercent: backup.parityPercent }, async (target) => {
+      return this.#withTargetOf(backup, work, async (target) => {
         isOpen = true;
         work.gauge.begin('checking');
         const verification = this.#verification(backup, target);
@@ -313,7 +312,7 @@ export class BackupService implements CopiesReporter {
   forget(name: string, named: readonly string[] | 'damaged', work: Performance): Promise<Delivered> {
     return this.#own(name, work, false, async () => {
       const backup = await this.definitions.get(name);
-      return this.withTarget(backup.target, backup.limit, { ...work, parityPercent: backup.parityPercent }, async (target) => {
+      return this.#withTargetOf(backup, work, async (target) => {
         if (target.forget === undefined)
           refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
         if (this.site.pool.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');

@@ -1,6 +1,9 @@
-/** Words the damage of a backup. The console shares this file, so it needs nothing of Node. */
+/** Describes the damage and the risks of a backup. The console shares this file, so it needs nothing of Node. */
 import { plural } from '../../base/plural.js';
 import type { BackupReport } from './backup-report.js';
+
+/** Whether a setting of the bucket is known to harm the backup. */
+export const isAtRisk = ({ risks = [] }: BackupReport): boolean => risks.some(({ certain }) => certain);
 
 /** Completes a sentence about a backup. It names no file, because it reaches logs and alerts. */
 export function damageText({ newest, files, points, unrepaired_objects: objects }: NonNullable<BackupReport['damage']>): string {

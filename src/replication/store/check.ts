@@ -127,7 +127,7 @@ export class Check {
 
   async #repairRecords(state: LogState): Promise<void> {
     const { objects, log } = this.store;
-    await objects.tryToWrite(async () => void (this.#repaired += (await repairHeader(objects, this.header)).length));
+    await objects.tryToWrite(async () => void (this.#repaired += await repairHeader(objects, this.header)));
     for (const problem of await headerProblems(objects, this.header)) this.#reportUnrepaired(problem);
     const records = [...state.objects].filter(([number]) => number === state.last || state.head?.points.includes(number));
     await inParallel(records, REQUESTS_MAX, async ([number, copies]) => {

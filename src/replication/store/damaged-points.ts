@@ -56,8 +56,10 @@ export class DamagedPoints {
           [nodes, id] = [nodes + 1, step.id];
           onNode();
         } else if (step.kind === 'link' && damaged.has(step.id)) walk.noteMissing({ start: 0, end: Number.MAX_SAFE_INTEGER });
-        else if (step.kind === 'piece' && this.#gapOf(step) !== undefined) {
-          walk.noteMissing(this.#gapOf(step));
+        else if (step.kind === 'piece') {
+          const gap = this.#gapOf(step);
+          if (gap === undefined) continue;
+          walk.noteMissing(gap);
           damaged.add(id);
         }
     if (nodes !== tree.nodes && walk.missing.count === 0) throw new DecodeError(`it has ${tree.nodes} files, but links to ${nodes}`);

@@ -11,7 +11,10 @@ import { ROW, rowKey } from './rows.js';
 export async function readFileRange({ trees, packs }: StoreParts, { root, top }: Tree, file: MissingFile): Promise<FileRange | undefined> {
   const { path, version, range: { start, end } = { start: 0, end: 0 } } = file;
   const findLink = async (from: string, to: string, isMeant: (link: rows.Link) => boolean = () => true): Promise<number> => {
-    for await (const row of trees.rows(root, from, to)) if (isMeant(rows.decodeLink(...row))) return rows.decodeLink(...row).id;
+    for await (const row of trees.rows(root, from, to)) {
+      const link = rows.decodeLink(...row);
+      if (isMeant(link)) return link.id;
+    }
     return 0;
   };
   let id = top;
@@ -28,7 +31,8 @@ export async function readFileRange({ trees, packs }: StoreParts, { root, top }:
   for await (const row of trees.rows(root, rows.pieceKey(id, start + 1), rowKey(id, ROW.content + 1))) {
     const piece = rows.decodePiece(...row);
     if (piece.offset >= end) break;
-    extents.push(...[rows.slicePiece(piece, start, end).extent ?? []].flat());
+    const { extent } = rows.slicePiece(piece, start, end);
+    if (extent !== undefined) extents.push(extent);
   }
   const [found, { size, mtime, ctime }] = [await packs.readAll(extents), rows.decodeAttributes(attributes)];
   const data = Buffer.concat(extents.flatMap((extent) => found.get(extent) ?? []).map((part) => part.data));

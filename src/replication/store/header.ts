@@ -163,19 +163,18 @@ async function gapsOf(objects: Objects, header: StoreHeader): Promise<{ key: str
   });
 }
 
-/** Replaces the copies that are missing or damaged, and returns a sentence for each. */
-export async function repairHeader(objects: Objects, header: StoreHeader): Promise<string[]> {
-  const repairs: string[] = [];
-  for (const { key, state, found } of await gapsOf(objects, header)) {
+/** Replaces the copies that are missing or damaged, and returns their number. */
+export async function repairHeader(objects: Objects, header: StoreHeader): Promise<number> {
+  const gaps = await gapsOf(objects, header);
+  for (const { key, found } of gaps) {
     const taken = new Set<string>();
     // An intact header with other content may be the only slot of some key, so it stays.
     for (const copy of found) if (copy.version !== undefined || !(await remove(objects, copy.object))) taken.add(copy.object.key);
     let free = key;
     for (let spare = 1; taken.has(free); spare++) free = `${key}-${spare}`;
     await writeCopy(objects, free, header);
-    repairs.push(`${key}, one of the two copies of the header, was ${state}, and has been written again.`);
   }
-  return repairs;
+  return gaps.length;
 }
 
 /** Returns a sentence for each copy that is missing, or is not this header. */

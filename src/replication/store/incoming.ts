@@ -268,9 +268,9 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   #endPiece(): void {
-    if (this.#piece !== undefined) this.#shared.add(this.#node, this.#piece);
-    if (this.#piece !== undefined)
-      this.#edits.set(rows.pieceKey(this.#node, this.#piece.offset + this.#piece.bytes), rows.encodePiece(this.#piece));
+    if (this.#piece === undefined) return;
+    this.#shared.add(this.#node, this.#piece);
+    this.#edits.set(rows.pieceKey(this.#node, this.#piece.offset + this.#piece.bytes), rows.encodePiece(this.#piece));
     this.#piece = undefined;
   }
 

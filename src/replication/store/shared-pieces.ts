@@ -1,7 +1,8 @@
 /** Converts between `share` changes and pieces. In a store, files that share data simply have rows with the same extents. */
+import { rank } from '../../base/data/sorted.js';
 import type { NodeId, ShareChange } from '../../namespace/api/tree-changes.js';
 import { SentRanges } from '../../namespace/replicas/sent-ranges.js';
-import { type PackId, rank } from './packs/pack-format.js';
+import type { PackId } from './packs/pack-format.js';
 import type { Step } from './point-walk.js';
 import { decodePiece, type Piece, pieceKey, ROW, rowKey, slicePiece } from './rows.js';
 import type { NodeRef, Trees } from './tree.js';

@@ -7,8 +7,9 @@ import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { inParallel } from '../../base/async/in-parallel.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { countBelow, rank } from '../../base/data/sorted.js';
 import { MERGE_WIDTH, NODE_CACHE_BYTES, TREE_NODE_BYTES } from '../limits.js';
-import { type Extent, getExtent, putExtent, rank } from './packs/pack-format.js';
+import { type Extent, getExtent, putExtent } from './packs/pack-format.js';
 import { ignoreDamage, type PackReader } from './packs/pack-reader.js';
 import type { PackWriter } from './packs/pack-writer.js';
 
@@ -51,12 +52,6 @@ const BRANCH_ITEMS_MIN = 4;
 
 export const extentOf = (ref: NodeRef): Extent => getExtent(new ByteReader(Buffer.from(ref, 'latin1')));
 const isSame = (a: readonly string[], b: readonly string[]): boolean => a.length === b.length && a.every((each, at) => each === b[at]);
-
-/** Returns how many of the keys are below `key`. */
-function countBelow(keys: readonly string[], key: string | undefined): number {
-  const count = key === undefined ? keys.length : rank(keys, key);
-  return count > 0 && keys[count - 1] === key ? count - 1 : count;
-}
 
 /** @throws DecodeError */
 function decodeNode(content: Buffer): TreeNode {

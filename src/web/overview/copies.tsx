@@ -2,7 +2,7 @@
 import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { BackupReport, ReplicaReport } from '../../pool/backups/backup-report.js';
-import { damageText } from '../../pool/backups/damage-text.js';
+import { damageText, isAtRisk } from '../../pool/backups/damage-text.js';
 import { formatAgo, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
@@ -18,9 +18,10 @@ function Ago({ seconds }: { readonly seconds: number | null }) {
   );
 }
 
-function lookOf({ overdue, last_failure: failure, last_good: good, running, damage, risks = [] }: BackupReport): [Tone, string] {
+function lookOf(backup: BackupReport): [Tone, string] {
+  const { overdue, last_failure: failure, last_good: good, running, damage } = backup;
   if (damage) return [damage.newest ? 'danger' : 'warning', 'Damaged'];
-  if (risks.some(({ certain }) => certain)) return ['danger', 'At risk'];
+  if (isAtRisk(backup)) return ['danger', 'At risk'];
   if (overdue) return ['danger', 'Overdue'];
   if (running !== null) return ['info', 'Running'];
   if (failure !== null) return ['warning', 'Failed'];

@@ -1,6 +1,6 @@
 /** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
 import type { HealthProblem, StatusReport } from '../../monitoring/api/status-report.js';
-import { damageRemedy } from '../../pool/backups/damage-text.js';
+import { damageRemedy, isAtRisk } from '../../pool/backups/damage-text.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
@@ -76,7 +76,7 @@ function adviceOf(status: StatusReport): Advice {
       onDisksPage: true,
       isWarning: true,
     };
-  const harmed = status.backups?.find(({ damage, risks = [] }) => !!damage || risks.some(({ certain }) => certain));
+  const harmed = status.backups?.find((backup) => !!backup.damage || isAtRisk(backup));
   if (harmed !== undefined)
     return {
       headline: `The pool is healthy, but backup "${harmed.name}" is ${!harmed.damage ? 'at risk' : 'damaged'}.`,

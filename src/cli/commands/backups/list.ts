@@ -4,6 +4,7 @@ import { formatDuration } from '../../../base/values/readable.js';
 import { backupWarnings } from '../../../monitoring/api/copies-text.js';
 import type { BackupReport, CopiesReport, ReplicaReport } from '../../../pool/backups/backup-report.js';
 import { shortId } from '../../../pool/backups/choose-point.js';
+import { isAtRisk } from '../../../pool/backups/damage-text.js';
 import { Meter } from '../../../pool/backups/meter.js';
 import { normaliseTarget, withTarget } from '../../../pool/backups/open-target.js';
 import type { PointReport } from '../../../pool/backups/results.js';
@@ -13,10 +14,11 @@ import type { Cell } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
 import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
 
-function stateOf({ running, last_failure: failure, overdue, last_good: good, damage, risks = [] }: BackupReport): string {
+function stateOf(backup: BackupReport): string {
+  const { running, last_failure: failure, overdue, last_good: good, damage } = backup;
   if (running !== null) return running.fraction === null ? running.step : `${running.step} ${Math.floor(running.fraction * 100)} %`;
   if (damage) return 'damaged';
-  if (risks.some(({ certain }) => certain)) return 'at risk';
+  if (isAtRisk(backup)) return 'at risk';
   return failure !== null ? 'failed' : overdue ? 'overdue' : good === null ? 'new' : 'ok';
 }
 

@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
+import { rank } from '../../../base/data/sorted.js';
 import { READ_BYTES, WINDOW_CHANGES } from '../../limits.js';
 import type { Objects, StoredObject } from './objects.js';
 import { SALT_BYTES, tableBytes } from './sealer.js';
@@ -79,17 +80,6 @@ export function* eachRange(ranges: Ranges): Generator<readonly [start: number, e
 }
 
 export const rangeBytes = (ranges: Ranges): number => ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
-
-/** Returns how many of the ascending values are at most `value`. For ranges, an odd number means that one of them contains it. */
-export function rank<T extends number | string>(sorted: readonly T[], value: T): number {
-  let [low, high] = [0, sorted.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((sorted[middle] as T) <= value) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
 
 export function covers(ranges: Ranges, start: number, end: number): boolean {
   const at = rank(ranges, start);

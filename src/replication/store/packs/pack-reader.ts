@@ -7,6 +7,7 @@ import { LRUCache } from 'lru-cache';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { DecodeError } from '../../../base/data/bytes.js';
+import { rank } from '../../../base/data/sorted.js';
 import { asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
 import * as limits from '../../limits.js';
@@ -25,10 +26,9 @@ import {
   packPrefix,
   rangeBytes,
   type Ranges,
-  rank,
   subtract,
 } from './pack-format.js';
-import { repaired, shardsBySize } from './parity.js';
+import { isWholeSize, repaired } from './parity.js';
 import { blockBytes, decodeFrames, frameOffsets, type Sealer } from './sealer.js';
 
 /** One generation of a pack. A position is an offset in the bytes that it keeps. */
@@ -62,7 +62,7 @@ export interface Found {
 
 const bodyBytesOf = ({ indexBytes, offsets }: OpenPack): number => indexBytes + (offsets.at(-1) ?? 0);
 
-export const hasWholeSize = (pack: OpenPack, { bytes }: StoredObject): boolean => shardsBySize(bodyBytesOf(pack), bytes) !== undefined;
+export const hasWholeSize = (pack: OpenPack, { bytes }: StoredObject): boolean => isWholeSize(bodyBytesOf(pack), bytes);
 
 /** Returns undefined for damage, and throws any other failure. */
 export function ignoreDamage(thrown: unknown): undefined {
@@ -121,7 +121,7 @@ export class PackReader {
     const found = this.objects.protection.isVersioned
       ? this.#withAny(id, async (pack) => pack)
       : this.open({ key: packKey(id, 0) }).catch((thrown: unknown) => {
-          if (!isErrno(thrown, 'EBADMSG')) throw thrown;
+          ignoreDamage(thrown);
           return this.#withAny(id, async (pack) => pack);
         });
     this.#packs.set(id, found, { size: KiB });
@@ -219,7 +219,7 @@ export class PackReader {
         this.#remember(id, pack);
         return result;
       } catch (thrown) {
-        if (!isErrno(thrown, 'EBADMSG')) throw thrown;
+        ignoreDamage(thrown);
         failure = asOperatingError(thrown);
       }
     throw failure;
@@ -232,7 +232,7 @@ export class PackReader {
       throw thrown;
     });
     return use(pack).catch((thrown: unknown) => {
-      if (!isErrno(thrown, 'EBADMSG')) throw thrown;
+      ignoreDamage(thrown);
       return this.#withAny(id, use);
     });
   }

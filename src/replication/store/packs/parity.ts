@@ -76,10 +76,10 @@ export function parityOf(body: readonly Buffer[], m: number): Buffer[] {
   return [layout.label, table.view(), parity, layout.label];
 }
 
-/** Returns the number of parity shards that a size implies, or undefined if no whole object has that size. */
-export function shardsBySize(bodyBytes: number, objectBytes: number): number | undefined {
-  for (let m = 0; m <= PARITY_SHARDS_MAX; m++) if (new Layout(bodyBytes, m).totalBytes === objectBytes) return m;
-  return undefined;
+/** Whether an object has the size of this body with some number of parity shards. */
+export function isWholeSize(bodyBytes: number, objectBytes: number): boolean {
+  for (let m = 0; m <= PARITY_SHARDS_MAX; m++) if (new Layout(bodyBytes, m).totalBytes === objectBytes) return true;
+  return false;
 }
 
 /** Either label is enough. */
