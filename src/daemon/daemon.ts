@@ -122,8 +122,9 @@ export class Daemon {
       membershipChanged: (membership) => warnUnlessWritten(log, followMembership(folders, definition.name, membership)),
     };
     const open = (): Promise<Pool> => openPool({ ...options, firstSettings: newPoolSettings });
+    const staysOpen = mountpoint !== undefined || this.#served;
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
-    const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
+    const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, staysOpen, open));
     this.#pool = pool;
     const { objects, rangeParts: parts } = pool.namespace;
     const store = this.#options.front?.wholeStore({ parts, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;

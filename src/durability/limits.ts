@@ -77,8 +77,6 @@ export const CHECK_ROUNDS_MAX = 16;
 
 /** The size of one read of an index backup. */
 export const BACKUP_READ_BYTES = 1 * MiB;
-/** The most lost blobs whose files a recovery names. A longer list would be of no use. */
-export const LOST_BLOBS_MAX = 1024 * KiB;
 /** The blobs that are rebuilt or moved concurrently in an idle pool. Small blobs need this many to keep the disks busy. */
 export const REBUILDS_IN_FLIGHT_MAX = 16;
 

@@ -295,3 +295,6 @@ export const MOVE_BATCH_BYTES = 1 * MiB;
 export const MIDDLE_SAMPLES = 1024;
 /** The files that one transaction removes after they have moved. */
 export const MOVE_REMOVALS = 64;
+
+/** The most lost blobs whose files are named. A longer list would be of no use. */
+export const LOST_BLOBS_MAX = 1024 * KiB;

@@ -47,9 +47,11 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 
 /**
  * A command calls this before it changes a whole pool without going through a daemon.
+ * @param staysOpen the caller will mount or serve the pool
  * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or open for a command
  */
-export async function refuseMountedPool(folders: Folders, definition: PoolDefinition): Promise<void> {
+export async function refuseMountedPool(folders: Folders, definition: PoolDefinition, { staysOpen = false } = {}): Promise<void> {
+  if (staysOpen) await endServedBackup(folders, definition);
   await refuseServedPool(folders, definition);
   await refuseWaitingMount(definition);
 }
@@ -73,12 +75,36 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition): P
     });
 }
 
+/** Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes by itself. */
+async function endServedBackup(folders: Folders, definition: PoolDefinition): Promise<void> {
+  const client = await reachDaemon(folders, definition);
+  if (client === undefined) return;
+  try {
+    const { work, daemon_pid: pid } = await requestStatus(client);
+    if (work !== 'backup serve' || pid === null) return;
+    await client.request({ verb: 'stop', lazy: false });
+    await waitForExit(pid);
+  } catch (error) {
+    // The daemon is already closing. The caller's own checks deal with that.
+    crashOnBug(error);
+  } finally {
+    client.close();
+  }
+}
+
 /**
  * Calls `open`, and retries for a short time while another process holds the disks or the mount waits for its next daemon.
+ * @param staysOpen the caller will mount or serve the pool
  * @throws OperatingError EBUSY if the pool stays in use; and whatever `open` throws
  */
-export async function openWhenFree<T>(folders: Folders, definition: PoolDefinition, open: () => Promise<T>): Promise<T> {
+export async function openWhenFree<T>(
+  folders: Folders,
+  definition: PoolDefinition,
+  staysOpen: boolean,
+  open: () => Promise<T>,
+): Promise<T> {
   for (const endMs = systemClock.monotonicMs() + OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_POLL_MS)) {
+    if (staysOpen) await endServedBackup(folders, definition);
     await refuseServedPool(folders, definition);
     try {
       await refuseWaitingMount(definition);

@@ -3,13 +3,12 @@ import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import { LOST_BLOBS_MAX } from '../../durability/limits.js';
-import { isKnownLost, LostFile, lostBytesOf, type FileId } from '../../durability/recover/lost-file.js';
+import { LostFile, lostBytesOf, type FileId } from '../../durability/recover/lost-file.js';
 import { extents } from '../../durability/survey/rows.js';
-import { endangeredRows, rowLocation } from '../../durability/survey/survey.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
+import { knownLostBlobs } from '../../namespace/content/known-losses.js';
 import type { Piece } from '../../namespace/content/lost-extents.js';
 import { pathInSnapshot } from '../../pool/jobs/blob-paths.js';
 import { pathsByInode } from '../../pool/jobs/inode-paths.js';
@@ -18,7 +17,6 @@ import { LOST_FILES_MAX } from '../limits.js';
 import { putBack } from './put-back.js';
 import type { LostList, PutBack, ListedLoss } from './reports.js';
 import { SharedRepairs } from './shared-repairs.js';
-import { lostBorrowed } from '../../namespace/loans/losses.js';
 
 export async function listLost(pool: Pool, givenUp: boolean, after?: FileId): Promise<LostList> {
   return list(pool, givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool), after);
@@ -64,11 +62,7 @@ export async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promi
 
 export async function lostBlobs({ index, namespace, services }: Pool): Promise<Set<BlobId>> {
   if (services !== undefined) await namespace.loans.losses.refresh();
-  const lost = new Set(await lostBorrowed(index, systemClock));
-  for await (const rows of endangeredRows(index, systemClock))
-    for (const { blob } of rows.filter((row) => row !== undefined))
-      if (lost.size < LOST_BLOBS_MAX && (await isKnownLost(index, await rowLocation(index, blob)))) lost.add(blob);
-  return lost;
+  return knownLostBlobs(index, systemClock);
 }
 
 /** Yields the files with extents in these blobs, in the order of their ids. */

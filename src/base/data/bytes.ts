@@ -255,3 +255,13 @@ export class ByteReader {
     if (this.remaining !== 0) throw new DecodeError(`the record has ${this.remaining} bytes too many`);
   }
 }
+
+/** Returns the result of `decode`, or undefined if it throws a DecodeError. */
+export function attempt<T>(decode: () => T): T | undefined {
+  try {
+    return decode();
+  } catch (error) {
+    if (error instanceof DecodeError) return undefined;
+    throw error;
+  }
+}

@@ -3,6 +3,7 @@
  * recorded, and no space is both free and in use. References are counted for a bounded run of blobs at a time, with one pass over all
  * extents for each run.
  */
+import { attempt } from '../../base/data/bytes.js';
 import { type BlobId, isBorrowed } from '../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
@@ -34,7 +35,7 @@ import { samePlace, blobEpoch } from '../../storage/format/location-codec.js';
 import { CHECK_BLOBS_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { dropRow } from './repairs.js';
-import { attempt, blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
+import { blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
 import { encodeSetting, featureKey, unverifiedLoansEpoch, unverifiedLoansKey } from '../../index/schema/pool-rows.js';
 import type { Transaction } from '../../index/api/index-store.js';
 

@@ -2,6 +2,7 @@
  * Checks the rules for file contents: extents do not overlap, lie within their file, belong to an inode, and add up to the inode's
  * allocated size. It makes one merged pass over inodes and extents.
  */
+import { attempt } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
@@ -10,7 +11,7 @@ import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { S_IFREG } from '../../namespace/api/modes.js';
 import type { Findings } from './finding.js';
 import { adopt, changeInode } from './repairs.js';
-import { attempt, extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from '../survey/rows.js';
+import { extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from '../survey/rows.js';
 
 /** The totals of the extents of one content. */
 interface Content {

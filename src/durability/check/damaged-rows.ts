@@ -2,6 +2,7 @@
  * Repairs for rows that cannot be decoded. No repair discards data. A row is removed or rewritten only if its key or other rows imply its
  * content, or if losing it costs no more than a search or a setting. Other rows have no repair here.
  */
+import { attempt } from '../../base/data/bytes.js';
 import { OPTIONAL_FEATURES } from '../../disk/identity/features.js';
 import { encodeDeletedUser, encodeUser, parseAccountKey } from '../../index/schema/account-rows.js';
 import { encodeTrustPolicy } from '../../index/schema/sso-rows.js';
@@ -25,7 +26,7 @@ import { lostTrustPolicy, lostUser } from '../../namespace/accounts/account-stor
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import type { Repair } from './finding.js';
-import { attempt, DECODERS } from '../survey/rows.js';
+import { DECODERS } from '../survey/rows.js';
 import { recreateSnapshot } from './snapshots.js';
 import { parseLoanKey } from '../../index/schema/blob-rows.js';
 

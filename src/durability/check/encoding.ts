@@ -4,7 +4,7 @@
  * them.
  */
 import { Buffer } from 'node:buffer';
-import { DecodeError } from '../../base/data/bytes.js';
+import { DecodeError, attempt } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
 import { decodePart, decodeUpload, partsIdOf } from '../../index/schema/object-rows.js';
@@ -15,7 +15,7 @@ import { decodeVersion } from '../../index/schema/version-rows.js';
 import { decodeCounters, type Counters } from '../../index/schema/work-rows.js';
 import { remedyOf } from './damaged-rows.js';
 import type { Findings } from './finding.js';
-import { attempt, DECODERS, pagesOf, parseDirent, type Reading } from '../survey/rows.js';
+import { DECODERS, pagesOf, parseDirent, type Reading } from '../survey/rows.js';
 
 /** Tables whose keys begin with the number of an inode, or with the id of an upload or a snapshot, which comes from the same counter. */
 const BY_INODE: ReadonlySet<number> = new Set([

@@ -3,6 +3,7 @@
  * and symbolic links. Links are counted for a bounded range of inodes at a time, with one pass over all entries for each range.
  */
 import { Buffer } from 'node:buffer';
+import { attempt } from '../../base/data/bytes.js';
 import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { decodePart } from '../../index/schema/object-rows.js';
@@ -28,19 +29,7 @@ import { dropXattrs } from '../../namespace/content/content.js';
 import { CHECK_INODES_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
-import {
-  attempt,
-  dirents,
-  inodeAt,
-  inodes,
-  keysOf,
-  orders,
-  Peeked,
-  rowsOf,
-  type Dirent,
-  type Order,
-  type Reading,
-} from '../survey/rows.js';
+import { dirents, inodeAt, inodes, keysOf, orders, Peeked, rowsOf, type Dirent, type Order, type Reading } from '../survey/rows.js';
 
 const REMOVED = 'the entry is removed';
 

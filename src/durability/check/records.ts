@@ -2,6 +2,7 @@
  * The last part of a check verifies that every shard of every blob is in its place. At the depth `headers` it reads only record headers. At
  * `frames` it verifies all data, and compares parity with data in blobs that have no digests.
  */
+import { attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
@@ -15,7 +16,7 @@ import { judgeBlob, recordVerdict } from '../survey/parity.js';
 import { inconsistentMessage, recordMissing } from './blobs.js';
 import type { Findings, Repair } from './finding.js';
 import { findPlaces } from './lost-places.js';
-import { attempt, blobs, locationIn, type Reading } from '../survey/rows.js';
+import { blobs, locationIn, type Reading } from '../survey/rows.js';
 
 export type RecordDepth = 'headers' | 'frames';
 

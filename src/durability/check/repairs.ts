@@ -3,13 +3,14 @@
  * depend on them.
  */
 import { must } from '../../base/assert.js';
+import { attempt } from '../../base/data/bytes.js';
 import { decodeDirent, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { changedInode, type InodeRow, ROOT_INO, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { direntKey, direntRange, inodeKey, orderKey } from '../../index/schema/tables.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { fileType, isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
-import { attempt, dirents, type Dirent } from '../survey/rows.js';
+import { dirents, type Dirent } from '../survey/rows.js';
 import type { Repair } from './finding.js';
 
 const LOST_AND_FOUND = 'lost+found';

@@ -1,5 +1,6 @@
 /** Checks the rows of replicas, and finds what a transfer has left behind. No repair changes a file that has a name. */
 import type { Buffer } from 'node:buffer';
+import { attempt } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
 import {
   decodeReceived,
@@ -16,7 +17,7 @@ import { decodeNumber } from '../../index/schema/work-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { dropContent } from '../../namespace/content/content.js';
 import { isChanging, SPOOL_SESSION, isStagedRestore } from '../../namespace/transactions/replica-set.js';
-import { attempt, inodeAt, pagesOf, rowsOf, type Reading } from '../survey/rows.js';
+import { inodeAt, pagesOf, rowsOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
 import { dropRow } from './repairs.js';

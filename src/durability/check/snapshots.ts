@@ -28,8 +28,8 @@ import { encodeNumber } from '../../index/schema/work-rows.js';
 import { savedIn, without } from '../../namespace/content/saved-ranges.js';
 import { SavedState } from '../../namespace/snapshots/saved-state.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
-import { DecodeError } from '../../base/data/bytes.js';
-import { attempt, extents, keysOf, rowsOf, type ContentExtent, type Reading } from '../survey/rows.js';
+import { DecodeError, attempt } from '../../base/data/bytes.js';
+import { extents, keysOf, rowsOf, type ContentExtent, type Reading } from '../survey/rows.js';
 import type { Findings, Repair } from './finding.js';
 import { dropRow } from './repairs.js';
 

@@ -16,13 +16,13 @@ import {
   versionLinkKey,
   type VersionRow,
 } from '../../index/schema/version-rows.js';
-import { DecodeError } from '../../base/data/bytes.js';
+import { DecodeError, attempt } from '../../base/data/bytes.js';
 import { versionIdText } from '../../namespace/api/version-ids.js';
 import { newestOlder, putVersion } from '../../namespace/objects/history.js';
 import { findObject, type TreeReader } from '../../namespace/objects/key-lookup.js';
 import { toText } from '../../namespace/objects/keys.js';
 import { isChanging } from '../../namespace/transactions/replica-set.js';
-import { attempt, inodeAt, rowsOf, type Reading } from '../survey/rows.js';
+import { inodeAt, rowsOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
 import { dropRow } from './repairs.js';

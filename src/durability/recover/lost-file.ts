@@ -10,18 +10,17 @@ import { FRAME_BYTES, KiB } from '../../base/limits.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeEndangered, borrowedKey } from '../../index/schema/blob-rows.js';
 import { GIVEN_UP, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
-import { endangeredKey, extentRange, inodeKey } from '../../index/schema/tables.js';
+import { extentRange, inodeKey } from '../../index/schema/tables.js';
 import { extentOfRow } from '../../namespace/content/content.js';
+import { isKnownLost } from '../../namespace/content/known-losses.js';
 import type { Piece } from '../../namespace/content/lost-extents.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { SavedState } from '../../namespace/snapshots/saved-state.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { geometryOf } from '../../storage/format/record.js';
-import { attempt } from '../survey/rows.js';
 import type { Loss } from '../../namespace/api/loans.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 
@@ -56,14 +55,6 @@ export interface LostExtent {
 }
 
 export const lostBytesOf = (pieces: readonly Piece[]): number => pieces.reduce((sum, { bytes, data }) => sum + (data ? 0 : bytes), 0);
-
-/** Whether a reader, scrub, heal or a recovery has found that too few shards of a blob are intact. */
-export async function isKnownLost(index: Pick<IndexStore, 'get'>, location: Location | undefined): Promise<boolean> {
-  if (location === undefined) return false;
-  if (location.loan !== undefined) return (await index.get(borrowedKey('lost', location.blob))) !== undefined;
-  const row = await index.get(endangeredKey(location.blob));
-  return location.inconsistent === true || (row !== undefined && (attempt(() => decodeEndangered(row))?.length ?? 0) > location.m);
-}
 
 export class LostFile {
   private constructor(

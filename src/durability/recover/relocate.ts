@@ -14,7 +14,7 @@ import { keptKey, usesOf } from '../../namespace/content/kept-blobs.js';
 import { decodeLocation, disputedShards, encodeLocation, MISSING, samePlace } from '../../storage/format/location-codec.js';
 import { belongsTo } from '../../storage/format/record.js';
 import type { ScannedShard, Storage } from '../../storage/api/storage.js';
-import { LOST_BLOBS_MAX } from '../limits.js';
+import { LOST_BLOBS_MAX } from '../../namespace/limits.js';
 import { blobs } from '../survey/rows.js';
 
 export interface RelocateOptions {

@@ -4,7 +4,7 @@
  *
  *   recovery ─▶ undecided: no data from before it is freed, and nothing expires ──`recover --discard-unknown`──▶ decided
  */
-import { DecodeError } from '../../base/data/bytes.js';
+import { DecodeError, attempt } from '../../base/data/bytes.js';
 import type { IndexStore, Row, Transaction } from '../../index/api/index-store.js';
 import {
   decodeSetting,
@@ -16,7 +16,6 @@ import {
 } from '../../index/schema/pool-rows.js';
 import { countersKey } from '../../index/schema/tables.js';
 import { decodeCounters, encodeCounters } from '../../index/schema/work-rows.js';
-import { attempt } from '../survey/rows.js';
 
 /**
  * The numbers that a recovery skips for each epoch. New voters begin 4,096 epochs later, which skips 2^30 numbers. All epochs together

@@ -3,6 +3,7 @@
  * locations, a page at a time, while the pool stays in use.
  */
 import type { Clock } from '../../base/async/clock.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -10,7 +11,7 @@ import { pages } from '../../index/kv/pages.js';
 import { decodeEndangered } from '../../index/schema/blob-rows.js';
 import { endangeredKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';
-import { attempt, locationIn } from './rows.js';
+import { locationIn } from './rows.js';
 
 /** Yields undefined for a damaged row. */
 async function* locations(index: IndexStore, clock: Clock): AsyncGenerator<Location | undefined> {

@@ -7,6 +7,7 @@
  * Nothing is recorded while a shard that still exists could not be read, since that shard might contradict the verdict.
  */
 import type { Clock } from '../../base/async/clock.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
@@ -16,7 +17,7 @@ import { blobKey, endangeredKey } from '../../index/schema/tables.js';
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import { encodeLocation, samePlaces, withDigests } from '../../storage/format/location-codec.js';
 import type { ParityVerdict, Storage } from '../../storage/api/storage.js';
-import { attempt, locationIn } from './rows.js';
+import { locationIn } from './rows.js';
 import { endangeredRows } from './survey.js';
 
 /** A blob whose shards move during this many comparisons in a row is left for the next run. */

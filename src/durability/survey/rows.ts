@@ -2,7 +2,7 @@
  * Reads decoded rows from a view of the index, a page at a time. Rows that cannot be decoded are skipped here, and `checkEncoding` reports
  * each of them once. A damaged row is never mistaken for a missing one.
  */
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
@@ -86,16 +86,6 @@ export async function* pagesOf({ view, pause }: Reading, range: Range): AsyncGen
     start = keyAfter(last.key);
     const bytes = rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
     limit = Math.max(PAGE_ROWS_MIN, Math.min(PAGE_ROWS_MAX, Math.floor((PAGE_BYTES * rows.length) / bytes)));
-  }
-}
-
-/** Returns the result of `decode`, or undefined if it throws a DecodeError. */
-export function attempt<T>(decode: () => T): T | undefined {
-  try {
-    return decode();
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined;
-    throw error;
   }
 }
 

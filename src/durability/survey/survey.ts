@@ -8,6 +8,7 @@
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
@@ -21,7 +22,6 @@ import { isCompressed } from '../../storage/codec/layout.js';
 import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { SURVEY_ROWS } from '../limits.js';
-import { attempt } from './rows.js';
 
 /** The part of the disk set that a survey needs. */
 export type Disks = Pick<DiskSet, 'members'>;

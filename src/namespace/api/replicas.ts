@@ -115,8 +115,8 @@ export interface KeptState {
  */
 export interface ReplicaStore {
   outgoing(options: SendOptions): Promise<PoolOutgoing>;
-  /** Returns the files below a directory that have given-up ranges, now or in a snapshot. */
-  givenUp(path: readonly string[], snapshot?: Snapshot): Promise<MissingFiles>;
+  /** Returns the files below a directory whose data was given up or is known to be lost, now or in a snapshot. */
+  knownMissing(path: readonly string[], snapshot?: Snapshot): Promise<MissingFiles>;
   incoming(options: ReceiveOptions): Promise<Incoming<Received>>;
   all(): Promise<Replica[]>;
   /** Returns undefined unless the directory is a replica, or has an interrupted restore. */

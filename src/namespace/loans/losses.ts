@@ -24,7 +24,7 @@ import type { Borrower } from './borrower.js';
 import { forEachPartition, readable, type Link, type LoanParts } from './parts.js';
 
 /** Returns the local ids of the borrowed blobs that are in use and marked as lost, at most about LOST_LOANS_MAX. */
-export async function lostBorrowed(index: Pick<IndexStore, 'get' | 'scan'>, clock: LoanParts['clock']): Promise<BlobId[]> {
+export async function lostBorrowed(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<LoanParts['clock'], 'yield'>): Promise<BlobId[]> {
   const lost: BlobId[] = [];
   for await (const rows of pages(index, borrowedRange('lost', LOAN_STEP_BLOBS), clock)) {
     for (const [, local] of rows.map(({ key }) => parseLoanKey(key))) if ((await index.get(usedKey(local))) !== undefined) lost.push(local);

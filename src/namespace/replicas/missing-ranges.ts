@@ -1,11 +1,14 @@
 /** Converts between the files of a snapshot and a list of missing files. */
+import type { Clock } from '../../base/async/clock.js';
+import { ignoreFailure } from '../../base/errors.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { type MissingFile, type MissingFiles, MissingList } from '../api/missing-files.js';
 import { S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { NamePlace, VersionPlace } from '../api/tree-changes.js';
+import { knownLostBlobs } from '../content/known-losses.js';
 import type { Span } from '../content/saved-ranges.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
+import { readExtents, type ReadParts } from './extent-reads.js';
 import { inodeAt, type SavedTree } from './saved-tree.js';
 
 export async function missingAt(tree: SavedTree, place: NamePlace | VersionPlace, range: Span): Promise<MissingFile> {
@@ -23,16 +26,22 @@ export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): P
   return ranges;
 }
 
-/** Lists each name of the files that have given-up ranges. It reads no data. */
-export async function givenUpIn(metadataStore: MetadataStore, tree: SavedTree): Promise<MissingFiles> {
+/** Lists each name of the files whose data was given up, or is known to be lost. It reads only blobs that are known to be damaged. */
+export async function knownMissingIn(parts: ReadParts & { readonly clock: Pick<Clock, 'yield'> }, tree: SavedTree): Promise<MissingFiles> {
+  const { metadataStore, clock } = parts;
   const missing = new MissingList();
-  if (!metadataStore.features.has('lost-data')) return missing;
+  const lost = await knownLostBlobs(metadataStore.index, clock);
+  if (metadataStore.features.has('lost-data')) lost.add(GIVEN_UP);
+  if (lost.size === 0) return missing;
   await tree.walk(async ({ ino, type, place }) => {
     const row = type === S_IFREG ? await tree.state.linkedInode(ino) : undefined;
     for (let start = 0; row !== undefined && start < row.size; await tree.pause()) {
       const { extents, end } = await metadataStore.exclusively(() => tree.state.extents(row, { start, end: row.size }));
-      for (const { offset, bytes } of extents.filter((extent) => extent.kind === 'blob' && extent.blob === GIVEN_UP))
-        missing.add(await missingAt(tree, place, { start: offset, end: offset + bytes }));
+      for (const { offset, bytes } of extents.filter((extent) => extent.kind === 'blob' && lost.has(extent.blob))) {
+        const range = { start: offset, end: offset + bytes };
+        // The extent may lie in a part of its blob that is left.
+        if (!(await readExtents(parts, tree.state, row, range).catch(ignoreFailure))) missing.add(await missingAt(tree, place, range));
+      }
       start = end;
     }
   });

@@ -14,7 +14,7 @@ import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
-import { givenUpIn } from './missing-ranges.js';
+import { knownMissingIn } from './missing-ranges.js';
 import { holdLifecycles } from './held-lifecycles.js';
 import { Publication } from './publication.js';
 import { asReceiver, putReplica, type ReceiverParts } from './receipts.js';
@@ -58,10 +58,10 @@ export class PoolReplicas implements api.ReplicaStore {
     return Sender.open(this.#parts, options);
   }
 
-  async givenUp(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {
+  async knownMissing(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {
     const { metadataStore, clock } = this.#parts;
     const top = (await rowAt(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
-    return givenUpIn(metadataStore, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
+    return knownMissingIn(this.#parts, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
   }
 
   async incoming(options: api.ReceiveOptions): Promise<api.Incoming<api.Received>> {

@@ -54,12 +54,12 @@ export class BackupRun {
     const states = await site.states(backup.path);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await target.standing(states, own, work.force);
-    let base = this.#usable(standing.base);
+    let base = await this.#usable(standing.base);
     const canResume = interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
     const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
     await this.#dropExcept(base?.snapshot, pending?.snapshot);
     const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
-    if (resumed) base = this.#usable(pending);
+    if (resumed) base = await this.#usable(pending);
     for (let copies = 1; ; copies++) {
       const [snapshot, before] = [await this.#snapshotOrPresent(), this.#missingOf(base)];
       const { kept, isFull, unreadable } = await this.#send(snapshot, base);
@@ -73,8 +73,12 @@ export class BackupRun {
     }
   }
 
-  #usable(base: KeptState | undefined): KeptState | undefined {
-    return this.backup.startsOver === true && base?.state.id === this.backup.lastState ? undefined : base;
+  /** What a damaged state lacks is known only for the last one. */
+  async #usable(base: KeptState | undefined): Promise<KeptState | undefined> {
+    const { lastState, startsOver, damage } = this.backup;
+    if (base?.state.id === lastState) return startsOver === true ? undefined : base;
+    const damaged = damage === undefined ? [] : (await this.target.points()).filter(({ point }) => damage.points.includes(point));
+    return damaged.some(({ state }) => state === base?.state.id) ? undefined : base;
   }
 
   #missingOf(base: KeptState | undefined): MissingFiles {
@@ -189,11 +193,14 @@ export class BackupRun {
     if (!isFolder) refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
     // A replica has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.replicas.at(stored(backup.path))) === undefined;
+    const keepsAll = site.pool.undecided || isPresent(snapshot);
+    if (keepsAll && (await target.canKeepAll?.()) === false)
+      this.#notes.add('The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.');
     const delivery: Delivery = {
-      ...{ transfer, force: work.force, isReturn, expiresOthers: backup.expiresOthers },
+      ...{ transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers },
       accounts: backup.accounts ? await this.#accounts() : undefined,
       definitions: await definitionsFor(site, backup, snapshot, this.#notes),
-      keep: site.pool.undecided || isPresent(snapshot) ? undefined : backup.keep,
+      keep: keepsAll ? undefined : backup.keep,
     };
     const sentBefore = target.sentBytes;
     let { missing } = outgoing;
@@ -216,6 +223,9 @@ export class BackupRun {
     const older = base && (await this.#outgoing(base.snapshot).catch(ignoreFailure));
     const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
     work.gauge.begin('checking');
+    // What the target itself has lost may be missing from its older points too.
+    if (missing.count > Math.max(outgoing.missing.count, this.#missingOf(base).count))
+      await this.#verification.update({ suspects: this.backup.suspects ?? [] });
     this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
     // Nothing can continue from the present files, so the base stays.
     if (!isPresent(snapshot)) await this.#dropExcept(snapshot);

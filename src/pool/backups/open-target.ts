@@ -68,7 +68,9 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
       const [error, hasBegun] = [asOperatingError(thrown), gauge.report().step !== 'connecting'];
       if (hasBegun && (retries === undefined || clock.monotonicMs() - startMs > RECOVERED_MS))
         retries = new Retries({ clock, signal, onRetry: gauge.onRetry });
-      if (retries === undefined || signal.aborted || attempts >= SESSIONS_MAX || !BROKEN_LINK.includes(error.code)) throw error;
+      // The other machine holds the directory for the broken session until it notices the silence.
+      const mayPass = BROKEN_LINK.includes(error.code) || (error.code === 'EBUSY' && attempts > 1);
+      if (retries === undefined || signal.aborted || attempts >= SESSIONS_MAX || !mayPass) throw error;
       gauge.begin('connecting');
       await retries.after(error);
     }

@@ -28,7 +28,7 @@ export async function restore(site: Site, target: Target, options: RestoreOption
     explainFailure(site, options.into, thrown),
   );
   return {
-    ...incompleteOf(options.into, [download.outgoing.missing, await site.replicas.givenUp(into)], download.damaged),
+    ...incompleteOf(options.into, [download.outgoing.missing, await site.replicas.knownMissing(into)], download.damaged),
     into: shown(options.into),
     snapshot: planner.isCopy ? '' : snapshot.name,
     state_at: point.at,

@@ -11,6 +11,7 @@ import type { Transfer } from '../../index/schema/replica-rows.js';
 import { PRESENT_FILES } from '../../namespace/api/present-files.js';
 import type { KeptState, Outgoing, PoolOutgoing } from '../../namespace/api/replicas.js';
 import { isSamePosition, START } from '../../namespace/api/tree-changes.js';
+import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
 import { barriersAbove } from '../../namespace/replicas/tree-settings.js';
 import type { BytePipe } from '../../replication/byte-pipe.js';
 import { readChanges } from '../../replication/pump.js';
@@ -66,7 +67,7 @@ export class ServedSession {
     let failure: unknown;
     try {
       for (let request, count = 0; (request = await this.#next()) !== undefined;) {
-        if (Buffer.isBuffer(request) || (request.kind !== 'read' && count++ >= REQUESTS_MAX)) unexpected();
+        if (Buffer.isBuffer(request) || (request.kind !== 'read' && request.kind !== 'check' && count++ >= REQUESTS_MAX)) unexpected();
         failure = await this.#handle(request).catch((thrown: unknown) => {
           const error = asOperatingError(thrown);
           if (this.#isInStream) throw error;
@@ -105,7 +106,7 @@ export class ServedSession {
     if (request.kind === 'hello') return this.#answer(await this.#hello(request));
     const path = this.#path ?? unexpected();
     if (request.kind === 'receive') return this.#answer(await this.#receive(path, request));
-    if (request.kind === 'check') return this.#answer(await this.#check(await this.#outgoing(path, request.state, [])));
+    if (request.kind === 'check') return this.#answer(await this.#check(path, request));
     if (request.kind === 'read') {
       const found = await (await this.#outgoing(path, request.state, [])).readFile(request.file);
       return this.#answer({ found: found && { ...found, data: found.data.toString('base64') } });
@@ -148,7 +149,7 @@ export class ServedSession {
       states,
       holds: holds?.state,
       interrupted: receipt?.transfer,
-      readsFiles: true,
+      isExtended: true,
       takesEarlierBase: holds?.state.name === PRESENT_FILES,
     };
   }
@@ -160,7 +161,11 @@ export class ServedSession {
     // Each run would copy the copy again.
     if (transfer.source === site.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/')))
       refuse('EINVAL', `${shown(path)} lies inside the directory that the backup copies`, 'Give the address of another pool.');
-    const keep = options.keep ?? (isConfined || request.keep === undefined ? undefined : parseKeep(request.keep));
+    const requested = isConfined || request.keep === undefined ? undefined : parseKeep(request.keep);
+    const keep = request.keepsAll === true ? undefined : (options.keep ?? requested);
+    // A source must not get round this pool's counts to use up its snapshots.
+    if (options.keep !== undefined && keep === undefined && site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2)
+      refuse('EMLINK', 'the pool has too many snapshots to take a state without expiring any', 'Accept the recovery of the source first.');
     // This comes first too, because a lower count is the way to make room in a full pool.
     let expired = await this.#expire(path, keep);
     const incoming = await site.replicas
@@ -192,7 +197,7 @@ export class ServedSession {
     if (request.keep !== undefined && (isConfined || options.keep !== undefined))
       notes.push('The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.');
     expired += await this.#expire(path, keep);
-    return { expired, notes, missing: await site.replicas.givenUp(stored(path), received.snapshot) };
+    return { expired, notes, missing: await site.replicas.knownMissing(stored(path), received.snapshot) };
   }
 
   /** The replica store words its hints for `ostraka receive`. */
@@ -218,7 +223,7 @@ export class ServedSession {
     // The newest complete state may hold the only copy of a file that the source has lost.
     let complete: KeptState | undefined;
     for (const kept of old.length === 0 ? [] : received.toReversed())
-      if (complete === undefined && (await site.replicas.givenUp(stored(path), kept.snapshot)).count === 0) complete = kept;
+      if (complete === undefined && (await site.replicas.knownMissing(stored(path), kept.snapshot)).count === 0) complete = kept;
     for (const kept of old) if (kept !== complete && (await site.dropSnapshot(kept.snapshot))) count++;
     this.#result.expired_points += count;
     return count;
@@ -239,13 +244,17 @@ export class ServedSession {
     };
   }
 
-  async #outgoing(path: readonly string[], id: Uuid, within: readonly string[]): Promise<PoolOutgoing> {
+  async #outgoing(path: readonly string[], id: Uuid, within: readonly string[], base?: protocol.CheckedState): Promise<PoolOutgoing> {
     const { site } = this;
     const { snapshot } = await this.#state(path, id);
-    return site.replicas.outgoing({ pool: site.id, snapshot, path: stored([...path, ...within]) });
+    const since = base && (await this.#state(path, base.state)).snapshot;
+    return site.replicas.outgoing({ pool: site.id, snapshot, path: stored([...path, ...within]), since, missing: base?.missing });
   }
 
-  async #check(outgoing: Outgoing): Promise<protocol.StateChecked> {
+  async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
+    // The directory may have been replaced between the two states.
+    const outgoing: Outgoing =
+      (await this.#outgoing(path, state, [], since).catch(ignoreFailure)) ?? (await this.#outgoing(path, state, []));
     const problems: string[] = [];
     let { missing } = outgoing;
     let [readBytes, lostBytes] = [0, 0];
@@ -257,10 +266,10 @@ export class ServedSession {
           else if (change.kind === 'lost') lostBytes += change.bytes;
       });
     } catch (thrown) {
-      const { code, message, path } = asOperatingError(thrown);
+      const { code, message, path: file } = asOperatingError(thrown);
       if (code === 'ECANCELED') throw thrown;
       missing = undefined;
-      problems.push(path === undefined ? message : `${path}: ${message}`);
+      problems.push(file === undefined ? message : `${file}: ${message}`);
     }
     if (lostBytes > 0) problems.push(`The copy lacks ${plural(lostBytes, 'byte')} that one of the pools has lost.`);
     return { readBytes, problems, missing };

@@ -8,10 +8,11 @@ import { startSsh } from '../../process/ssh-program.js';
 import { throttleTo } from '../../replication/pump.js';
 import { parseSshAddress, type SshAddress } from '../../replication/ssh/address.js';
 import type { Connection } from '../../replication/ssh/channel.js';
+import type { CheckedState } from '../../replication/ssh/protocol.js';
 import { Session } from '../../replication/ssh/session.js';
 import type { PointReport } from './results.js';
 import { formatKeep } from './retention.js';
-import type { CheckRequest, Delivered, Delivery, Download, Target, TargetOptions, Verdict } from './target.js';
+import type { CheckRequest, DamagedPoint, Delivered, Delivery, Download, Target, TargetOptions, Verdict } from './target.js';
 
 export function connectOverSsh(text: string, options: TargetOptions): Target {
   const address = parseSshAddress(text);
@@ -58,11 +59,15 @@ export class SshTarget implements Target {
     return { base: base && ours.get(base.id), interrupted };
   }
 
-  incoming({ transfer, accounts, definitions, isReturn, force, keep }: Delivery): Promise<Incoming<Delivered>> {
+  incoming({ transfer, accounts, definitions, isReturn, force, keep, keepsAll }: Delivery): Promise<Incoming<Delivered>> {
     return this.#session.incoming(
-      { transfer, adopt: isReturn, force, keep: keep && formatKeep(keep), definitions: definitions?.toString() },
+      { transfer, adopt: isReturn, force, keep: keep && formatKeep(keep), keepsAll, definitions: definitions?.toString() },
       accounts,
     );
+  }
+
+  async canKeepAll(): Promise<boolean> {
+    return (await this.#session.hello()).isExtended === true;
   }
 
   async expire(): Promise<Delivered> {
@@ -79,22 +84,23 @@ export class SshTarget implements Target {
     return isUuid(state) ? this.#session.readFile(state, file) : undefined;
   }
 
-  /** The other machine reads its newest state, all at once when a run's share reaches 1. Its scrub covers the older states. */
-  async check({ share = 1, suspects }: CheckRequest): Promise<Verdict> {
-    const newest = (await this.#session.hello()).states.findLast(({ isReceived }) => isReceived);
-    const verdict = {
-      points: newest === undefined ? 0 : 1,
-      readBytes: 0,
-      problems: [],
-      damaged: [],
-      repaired: 0,
-      unrepaired: 0,
-      risks: [],
-    };
-    if (newest === undefined || (share < 1 && suspects === undefined)) return verdict;
-    const { readBytes, problems, missing } = await this.#session.check(newest.state.id);
-    const needsWholeCopy = missing === undefined || missing.count > missing.files.length;
-    return { ...verdict, readBytes, problems, damaged: problems.length === 0 ? [] : [{ point: newest.snapshot, missing, needsWholeCopy }] };
+  /** The other machine reads its states, all at once when a run's share reaches 1. An earlier release reads only the newest. */
+  async check({ share = 1, suspects, latest, quick }: CheckRequest): Promise<Verdict> {
+    const { states, isExtended } = await this.#session.hello();
+    const received = states.filter(({ isReceived }) => isReceived).reverse();
+    const readsOlder = isExtended === true && (suspects !== undefined || (latest !== true && quick !== true));
+    const read = received.slice(0, share < 1 && suspects === undefined ? 0 : readsOlder ? Infinity : 1);
+    const found = { readBytes: 0, problems: [] as string[], damaged: [] as DamagedPoint[] };
+    let since: CheckedState | undefined;
+    for (const { state, snapshot: point } of read) {
+      const { readBytes, problems, missing } = await this.#session.check(state.id, since);
+      since = missing === undefined || missing.count > missing.files.length ? undefined : { state: state.id, missing };
+      found.readBytes += readBytes;
+      found.problems.push(...problems.map((problem) => `${point}: ${problem}`));
+      if (problems.length > 0) found.damaged.unshift({ point, missing, needsWholeCopy: since === undefined });
+    }
+    const unread = received.slice(read.length).map(({ snapshot }) => snapshot);
+    return { ...found, points: read.length || received.length, unread, repaired: 0, unrepaired: 0, risks: [] };
   }
 
   close(): Promise<void> {

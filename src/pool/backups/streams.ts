@@ -176,6 +176,6 @@ export async function receive(
   });
   const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
   const times = { state_at: transfer.target.createdSeconds, is_full: transfer.base === undefined };
-  const lacks = incompleteOf(into, [await site.replicas.givenUp(stored(into), snapshot)]);
+  const lacks = incompleteOf(into, [await site.replicas.knownMissing(stored(into), snapshot)]);
   return { into: shown(into), snapshot: snapshot.name, ...times, ...lacks, notes: [...notes, ...accountNotes] };
 }

@@ -29,6 +29,8 @@ export interface Delivery {
   readonly force: boolean;
   /** Without it, nothing expires. */
   readonly keep: Schedule | undefined;
+  /** The source may be out of date, so a target that has counts of its own must not apply them (I14). */
+  readonly keepsAll?: boolean;
   readonly expiresOthers: boolean;
 }
 
@@ -59,6 +61,8 @@ export interface DamagedPoint {
 
 export interface Verdict extends Omit<Checked, 'damagedPoints'> {
   readonly damaged: readonly DamagedPoint[];
+  /** The points of which this check says nothing. */
+  readonly unread?: readonly string[];
   readonly risks: NonNullable<BackupReport['risks']>;
 }
 
@@ -92,6 +96,8 @@ export interface Target {
     force: boolean,
   ): Promise<{ readonly base: KeptState | undefined; readonly interrupted: Transfer | undefined }>;
   incoming(delivery: Delivery): Promise<Incoming<Delivered>>;
+  /** Whether a target that may have counts of its own honours `keepsAll`. */
+  canKeepAll?(): Promise<boolean>;
   /** Follows a transfer, also one that has found the target full. */
   expire(delivery: Delivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
   /** @param path lies within the point's tree */

@@ -73,8 +73,11 @@ export class Verification {
     const lacks: DamagedPoint | undefined =
       verdict.damaged.find(({ point }) => point === newest?.point) ??
       (copy?.missing.count && newest ? { point: newest.point, missing: copy.missing, needsWholeCopy: false } : undefined);
-    const damaged = findings?.damaged.map(String) ?? (lacks === undefined ? verdict.damaged : [lacks]).map(({ point }) => point);
-    const isBad = state !== undefined && (newest === undefined || lacks !== undefined);
+    // A point stays damaged until it has been read again.
+    const unread = backup.damage?.points.filter((point) => verdict.unread?.includes(point)) ?? [];
+    const found = [...verdict.damaged, lacks].flatMap((each) => each?.point ?? []);
+    const damaged = findings?.damaged.map(String) ?? [...new Set([...unread, ...found])];
+    const isBad = state !== undefined && (newest === undefined || lacks !== undefined || unread.includes(newest.point));
     const good = isBad ? this.#olderGood(points, damaged, findings !== undefined) : newest;
     const damage = { at, newest: isBad, files: lacks?.missing?.count ?? null, points: [], unrepaired_objects: verdict.unrepaired };
     await this.update({

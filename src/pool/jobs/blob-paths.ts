@@ -1,9 +1,8 @@
 /** Names the files that have data in given blobs, in the live tree and in snapshots. */
 import type { Clock } from '../../base/async/clock.js';
-import { DecodeError } from '../../base/data/bytes.js';
+import { DecodeError, attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { filesOfBlobs, type BlobUser } from '../../durability/check/files.js';
-import { attempt } from '../../durability/survey/rows.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
 import { CONTROL_NAME } from '../../namespace/api/namespace.js';

@@ -3,7 +3,7 @@
  * its name is found by a scan of all directory entries, which yields to the event loop after each page.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { attempt } from '../../durability/survey/rows.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { IndexStore, Range } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';

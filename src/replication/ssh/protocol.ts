@@ -16,6 +16,10 @@ const sentences = v.pipe(v.array(words), v.maxLength(1000));
 const path = v.pipe(v.array(v.pipe(text, v.regex(/^(?!\.\.?$)[^/\0]{1,255}$/))), v.maxLength(2048));
 const whole = integer(0);
 
+/** A state that was just read, and what it lacks. The check of another state skips the intact data that the two share. */
+const checkedStateSchema = v.object({ state: uuid, missing: missingFilesSchema });
+export type CheckedState = Infer<typeof checkedStateSchema>;
+
 export const requestSchema = v.variant('kind', [
   v.object({ kind: v.literal('hello'), version: whole, pool: words, path }),
   v.object({
@@ -24,11 +28,13 @@ export const requestSchema = v.variant('kind', [
     adopt: flag,
     force: flag,
     keep: v.optional(words),
+    /** The source may be out of date, so nothing expires, not even by the receiver's own counts. */
+    keepsAll: v.optional(flag),
     definitions: v.optional(text),
   }),
   v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag }),
   v.object({ kind: v.literal('send'), from: positionSchema, takesShares: v.optional(flag) }),
-  v.object({ kind: v.literal('check'), state: uuid }),
+  v.object({ kind: v.literal('check'), state: uuid, since: v.optional(checkedStateSchema) }),
   v.object({ kind: v.literal('read'), state: uuid, file: missingFileSchema }),
   v.object({ kind: v.literal('ping') }),
 ]);
@@ -50,8 +56,8 @@ export const helloSchema = v.object({
   /** The state that the directory shows, if it is a replica. */
   holds: v.optional(treeStateSchema),
   interrupted: v.optional(transferSchema),
-  /** The request `read` is known. */
-  readsFiles: v.optional(flag),
+  /** The request `read` and the fields `keepsAll` and `since` are known. */
+  isExtended: v.optional(flag),
   /** The source has sent that state without a snapshot, so the replica takes changes since an earlier one. */
   takesEarlierBase: v.optional(flag),
 });

@@ -33,7 +33,7 @@ export class Session {
   readonly #channel: Channel<protocol.Reply, protocol.Request>;
   readonly #stopPings: Cancel;
   #isUploading = false;
-  #readsFiles: boolean | undefined;
+  #isExtended: boolean | undefined;
 
   constructor(
     private readonly address: SshAddress,
@@ -102,16 +102,16 @@ export class Session {
   }
 
   async readFile(state: Uuid, file: MissingFile): Promise<FileRange | undefined> {
-    if (!(this.#readsFiles ??= (await this.hello()).readsFiles))
+    if (!(this.#isExtended ??= (await this.hello()).isExtended))
       refuse('ENOTSUP', `${this.address.host} cannot send single ranges of files`, 'Upgrade Ostraka there.');
     const { found } = await this.#ask({ kind: 'read', state, file }, protocol.readSchema);
     await this.options.throttle?.(found?.data.length ?? 0);
     return found && { ...found, data: Buffer.from(found.data, 'base64') };
   }
 
-  /** Has the other machine read a state completely. */
-  check(state: Uuid): Promise<protocol.StateChecked> {
-    return this.#ask({ kind: 'check', state }, protocol.checkedSchema);
+  /** Has the other machine read a state. */
+  check(state: Uuid, since?: protocol.CheckedState): Promise<protocol.StateChecked> {
+    return this.#ask({ kind: 'check', state, since }, protocol.checkedSchema);
   }
 
   close(): Promise<void> {

@@ -23,10 +23,21 @@ function victimsOf({ source, other, sshd }: Pair): Record<string, () => Promise<
   return {
     'the daemon of the source': crash(source),
     'the daemon of the receiver': crash(other),
+    'the daemon of the receiver, which a new session opens before it is mounted': async () => {
+      await other.kill9();
+      await until('the session has opened the pool', async () => (await other.status()).work === 'backup serve', 60_000);
+      await other.mount();
+    },
     'the command': killAll(source.root, /backup run/),
     ssh: killAll(sshd.folder, /^\/usr\/bin\/ssh /),
     'backup serve': () => sshd.killSessions(),
-    'the power of the receiver': () => other.cutPower().then(() => other.mount()),
+    'the power of the receiver': async () => {
+      // A machine without power answers no session, which would write to the disks behind the cut.
+      await sshd.authorise('exit 255');
+      await other.cutPower();
+      await sshd.authorise();
+      await other.mount();
+    },
   };
 }
 
@@ -92,7 +103,7 @@ void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
   await pair.run();
   const stop = watch(other.at(COPY, 'many'));
   t.teardown(async () => void (await stop()));
-  for (const [name, strike] of victims.filter(([name]) => /daemon|power|ssh/.test(name)))
+  for (const [name, strike] of victims.filter(([name]) => /(source|receiver|ssh)$/.test(name)))
     await t.test(`${name}, while the receiver publishes`, async (t) => {
       let isHit = false;
       for (let attempt = 0; !isHit && attempt < ATTEMPTS_MAX; attempt++) {

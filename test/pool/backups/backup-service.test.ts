@@ -146,7 +146,8 @@ t.test('a source with an older index sends its whole tree, and nothing expires u
   await world.pass(DAY_MS);
   t.match(await recovered.copy(), { is_full: true, expired_points: 0, notes: [/Nothing expires/] });
   t.same(await vault.tree('copy'), await recovered.tree());
-  t.match(await recovered.copy(), { is_full: false, expired_points: 0 });
+  vault.serves = { keep: parseKeep('daily=1') };
+  t.match(await recovered.copy(), { is_full: false, expired_points: 0 }, 'nor by the counts of the receiver');
   t.same([vault.snapshots.length, vault.snapshots[1], recovered.snapshots.length], [4, newer, 3]);
   const accepted = await world.start('nas', { ...older, entries: [...older.entries, ...recovered.pool.log.entries], epoch: 3 });
   await accepted.copy();

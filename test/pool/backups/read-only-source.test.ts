@@ -1,8 +1,10 @@
 /** A pool that cannot take a snapshot is still copied out. */
 import t from 'tap';
 import { presentFiles } from '../../../src/namespace/api/present-files.js';
+import { parseKeep } from '../../../src/pool/backups/retention.js';
 import { changesOf, SOURCE } from '../../namespace/replicas/support.js';
-import { HOUR_MS, pair } from './machines.js';
+import { check, unreadably, writeNoise } from './damage-support.js';
+import { HOUR_MS, pair, DAY_MS } from './machines.js';
 
 t.test('a run on request copies the present files, and later runs keep working', async (t) => {
   const { world, nas, vault } = await pair(t, { everySeconds: 3600 });
@@ -30,6 +32,20 @@ t.test('a run on request copies the present files, and later runs keep working',
   t.same(await vault.tree('copy'), await nas.tree());
   t.equal(nas.snapshots.length, 1);
   await nas.stop();
+});
+
+t.test('a copy of the present files expires nothing, and the next does not return to a damaged base', async (t) => {
+  const { world, nas, vault } = await pair(t);
+  vault.serves = { keep: parseKeep('daily=1') };
+  await writeNoise(nas, 'photo', 300_000);
+  await unreadably(vault, () => nas.copy());
+  nas.pool.log.writable = false;
+  await check(nas);
+  t.match(await world.pass(DAY_MS).then(() => nas.copy()), { expired_points: 0, incomplete: undefined });
+  nas.pool.log.writable = true;
+  vault.serves = {};
+  await nas.copy();
+  t.same(await vault.tree('copy'), await nas.tree());
 });
 
 t.test('a change of the present files ends their transfer', async (t) => {

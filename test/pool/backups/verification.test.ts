@@ -3,9 +3,11 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB } from '../../../src/base/limits.js';
 import { StoreError } from '../../../src/disk/s3/failures.js';
+import { encodeEndangered } from '../../../src/index/schema/blob-rows.js';
+import { endangeredKey } from '../../../src/index/schema/tables.js';
 import { reconnecting } from '../../../src/pool/backups/open-target.js';
 import { parseKeep } from '../../../src/pool/backups/retention.js';
-import { ROOT } from '../../namespace/fixture.js';
+import { ROOT, root } from '../../namespace/fixture.js';
 import { digestOf } from '../../replication/store/support.js';
 import { check, largestOf, restored, unreadably, withStore, writeNoise } from './damage-support.js';
 import { DAY_MS, type Faults, HOUR_MS, MINUTE_MS, pair, STORE } from './machines.js';
@@ -131,6 +133,36 @@ t.test('a run sends again what the other pool has lost', async (t) => {
   await writeNoise(nas, 'photo', 300 * KiB);
   await unreadably(vault, () => nas.copy());
   t.match(await nas.copy(), { is_full: false, incomplete: undefined });
+  t.same(await vault.tree('copy'), await nas.tree());
+});
+
+t.test('a check over ssh reads shared data once, and a damaged older point stays marked', async (t) => {
+  const { world, nas, vault } = await pair(t);
+  await writeNoise(nas, 'kept', 500 * KiB).then(() => nas.copy());
+  await writeNoise(nas, 'photo', 300 * KiB);
+  const putBack = await unreadably(vault, () => nas.copy());
+  await nas.pool.namespace.rename(ROOT, 'photo', ROOT, 'moved', { noReplace: false, exchange: false }, root);
+  await nas.copy();
+  const points = vault.snapshots.slice(1);
+  const found = async () => (await check(nas)).damaged_points?.map(({ incomplete }) => incomplete?.paths);
+  t.same(await found(), [['/photo'], ['/moved']]);
+  await nas.copy();
+  await check(nas, { latest: true });
+  t.match((await nas.report()).damage, { newest: false, points });
+  t.same(await found(), [['/photo'], ['/moved']]);
+  t.same((await restored(world, {}, 'ssh://vault/tank/copy')).named, []);
+  putBack();
+  t.ok((await check(nas)).read_bytes < 1200 * KiB);
+  t.equal((await nas.report()).damage, null);
+});
+
+t.test('a run learns what the other pool knows to be lost, before a read is due', async (t) => {
+  const { nas, vault } = await pair(t, { verifySeconds: 0 });
+  await writeNoise(nas, 'photo', 300 * KiB);
+  await unreadably(vault, () => nas.copy());
+  for (const blob of vault.pool.storage.blobs.keys())
+    await vault.pool.index.transact((tx) => tx.put(endangeredKey(blob), encodeEndangered([0, 1, 2])));
+  t.match(await nas.copy(), { is_full: false, incomplete: undefined, notes: [/2 older points/] });
   t.same(await vault.tree('copy'), await nas.tree());
 });
 

@@ -60,7 +60,7 @@ Example:
     throw new OperatingError('EINVAL', `pool "${pool}" is a partition, which the node of its cluster serves`, {
       hint: `Start the node with: ostraka serve ${cluster.name}`,
     });
-  await refuseMountedPool(folders, definition);
+  await refuseMountedPool(folders, definition, { staysOpen: true });
   const keys = await (isService(foreground) ? unlockService : unlockPool)(context, definition);
   const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
   if (isService(foreground)) throw await becomeDaemon(daemon);
@@ -104,7 +104,7 @@ async function checkMount(
   const { path: target } = await (await pathResolver())(resolve(mountpoint));
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
-    if (definition.cluster === undefined) await refuseMountedPool(folders, definition);
+    if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
     await checkMountpoint(target, nonEmpty);
     await refuseOverDisks(folders, resolve(mountpoint), target);
   }

@@ -91,7 +91,8 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
     'what heal knows of is no finding, but it is no all-clear either',
   );
 
-  await pool.mount();
+  // Heal does not run in a read-only mount.
+  await pool.mount('-o', 'ro');
   t.match(await pool.status(), { endangered_blobs: 1 });
   t.ok(content.equals(await readFile(pool.at('photos', 'big'))));
   t.equal((await stat(pool.at('photos'))).nlink, 2);

@@ -1,0 +1,32 @@
+/** Tells from the index alone which blobs a reader, scrub, heal or a recovery has found to have too few intact shards. */
+import type { Clock } from '../../base/async/clock.js';
+import { attempt } from '../../base/data/bytes.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import { borrowedKey, decodeEndangered, decodeLocationRow } from '../../index/schema/blob-rows.js';
+import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { decodeLocation } from '../../storage/format/location-codec.js';
+import { LOST_BLOBS_MAX } from '../limits.js';
+import { lostBorrowed } from '../loans/losses.js';
+
+const PAGE_ROWS = 256;
+
+export async function isKnownLost(index: Pick<IndexStore, 'get'>, location: Location | undefined): Promise<boolean> {
+  if (location === undefined) return false;
+  if (location.loan !== undefined) return (await index.get(borrowedKey('lost', location.blob))) !== undefined;
+  const row = await index.get(endangeredKey(location.blob));
+  return location.inconsistent === true || (row !== undefined && (attempt(() => decodeEndangered(row))?.length ?? 0) > location.m);
+}
+
+export async function knownLostBlobs(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<Clock, 'yield'>): Promise<Set<BlobId>> {
+  const lost = new Set(await lostBorrowed(index, clock));
+  for await (const rows of pages(index, tableRange(TABLES.endangered, PAGE_ROWS), clock))
+    for (const blob of rows.flatMap(({ key }) => attempt(() => parseBlobKey(key)) ?? [])) {
+      if (lost.size >= LOST_BLOBS_MAX) return lost;
+      const row = await index.get(blobKey(blob));
+      if (await isKnownLost(index, row && decodeLocation(decodeLocationRow(row)))) lost.add(blob);
+    }
+  return lost;
+}
