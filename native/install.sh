@@ -16,7 +16,7 @@ fi
 
 # The outer make's settings would apply to the builds of the native modules too.
 unset MAKEFLAGS MAKELEVEL MFLAGS
-sh native/sqlite.sh
+sh native/sqlite.sh installed
 sh native/build.sh
 # Development checks the types. Their declarations are not installed here.
 node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null

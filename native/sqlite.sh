@@ -2,31 +2,42 @@
 # Builds better-sqlite3 with the SQLite sources of better-sqlite3-multiple-ciphers. One compilation then serves both plain and encrypted
 # pools.
 #
-# Usage: sqlite.sh [NODE OUTPUT]
-# Without arguments, it builds for the Node on the PATH and puts the module into better-sqlite3's package, unless the installed packages
-# can already open both kinds of pool.
+# Usage: sqlite.sh [installed | NODE OUTPUT]
+# Without arguments, it builds for the Node on the PATH and puts the module into better-sqlite3's package, where the tests find it too.
+# With "installed", it puts the module into native/sqlite/build, because npm may run better-sqlite3's own installer at the same time or
+# later. In both cases it keeps a module that is already correct.
 set -eu
 cd "$(dirname "$0")/.."
 
 # npm may put the packages inside this one or next to it.
 folder_of() { node -p 'path.dirname(require.resolve(process.argv[1] + "/package.json"))' "$1"; }
-cipher_of() { node -p 'new (require(process.argv[1]))(":memory:").pragma("cipher").length' "$1" 2>/dev/null || true; }
-
-if [ $# -eq 0 ]; then
-  case $(cipher_of better-sqlite3) in
-    1) exit 0 ;;
-    0) [ "$(cipher_of better-sqlite3-multiple-ciphers)" != 1 ] || exit 0 ;;
-  esac
-fi
 library=$(folder_of better-sqlite3)
 ciphers=$(folder_of better-sqlite3-multiple-ciphers)/deps/sqlite3
-output=${2:-$library/build/Release/better_sqlite3.node}
+
+# src/index/sqlite/library.ts makes the same test at run time: the module has a cipher, and reports that a directory cannot be read.
+is_correct() { # MODULE
+  node -e '
+    const [, library, nativeBinding] = process.argv, Database = require(library);
+    assert(new Database(":memory:", { nativeBinding }).pragma("cipher").length === 1);
+    assert.throws(() => new Database(library, { nativeBinding, readonly: true }), { code: /^SQLITE_IOERR/ });' "$library" "$1"
+}
+
+installed=$PWD/native/sqlite/build/better_sqlite3.node
+case $# in
+  0) output=$library/build/Release/better_sqlite3.node ;;
+  1) output=$installed ;;
+  *) output=$2 ;;
+esac
+# The program would prefer a module that "npm install" has left in a checkout.
+[ $# -gt 0 ] || rm -f "$installed"
+[ $# -ne 1 ] || [ "$installed" -nt "$ciphers/sqlite3.c" ] || outdated=1
+if [ $# -lt 2 ] && [ -z "${outdated:-}" ] && is_correct "$output" 2>/dev/null; then exit 0; fi
 
 echo 'building SQLite' >&2
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM
-if [ $# -gt 0 ]; then
+if [ $# -eq 2 ]; then
   mkdir "$work/bin"
   ln -s "$1" "$work/bin/node"
   export PATH="$work/bin:$PATH"
@@ -58,3 +69,4 @@ if ! node -e 'process.dlopen({ exports: {} }, process.argv[1])' "$output.new"; t
   exit 1
 fi
 mv "$output.new" "$output"
+is_correct "$output"

@@ -17,10 +17,8 @@ const INSTALLER = 'prebuild-install';
 /** The console's bundle contains these packages. */
 const BUNDLED = ['preact', 'uplot'];
 
-/** The second exists only if npm built the packages itself. */
-const SQLITE_MODULES = ['better-sqlite3', 'better-sqlite3-multiple-ciphers'].map(
-  (name) => `node_modules/${name}/build/Release/better_sqlite3.node`,
-);
+/** native/setup.sh has built and tested it. */
+const SQLITE_MODULE = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
 
 /** The files of an npm package that Node or gRPC may load, and the folders that it never does. */
 const LOADED = /\.(js|cjs|mjs|json|proto)$/;
@@ -106,7 +104,7 @@ async function cipherNotices(): Promise<string> {
 /** Adds Node and the native modules, and returns their paths in the tree. */
 async function addBinaries(tree: Tree, node: PackagedNode): Promise<string[]> {
   const at = (file: string): string => join(tree.root, FILES, file);
-  const files = SQLITE_MODULES.filter((file) => node.path === process.execPath && existsSync(join(packageRoot, file)));
+  const files = node.path === process.execPath ? [SQLITE_MODULE] : [];
   for (const folder of ['native/io/build/Release', 'native/fuse/build/Release'])
     for (const name of await readdir(join(packageRoot, folder)))
       if (/^ostraka(_\w+\.node|-\w+)$/.test(name)) files.push(join(folder, name));
@@ -114,9 +112,8 @@ async function addBinaries(tree: Tree, node: PackagedNode): Promise<string[]> {
   await tree.copy(node.path, join(FILES, 'node'), 0o755);
   if (node.path !== process.execPath) {
     // Our own modules use Node-API, but better-sqlite3 works only with the major version of Node that it was built for.
-    const [module = ''] = SQLITE_MODULES;
-    await runTool('sh', [join(packageRoot, 'native/sqlite.sh'), node.path, at(module)]);
-    files.push(module);
+    await runTool('sh', [join(packageRoot, 'native/sqlite.sh'), node.path, at(SQLITE_MODULE)]);
+    files.push(SQLITE_MODULE);
   }
   const binaries = ['node', ...files].map(at);
   await runTool('strip', ['--strip-unneeded', '--remove-section=.comment', ...binaries]);

@@ -1,13 +1,11 @@
-/**
- * Opens an SQLite file. native/sqlite.sh builds better-sqlite3 with a cipher. If npm built it instead, it has none, and the files of an
- * encrypted pool are opened with better-sqlite3-multiple-ciphers, which has the same interface.
- */
+/** Opens an SQLite file, plain or encrypted. */
 import Database from 'better-sqlite3';
 import EncryptingDatabase from 'better-sqlite3-multiple-ciphers';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../base/errors.js';
 import { loadFailure } from '../../base/native/load-native.js';
 import { nativeRows } from '../../base/native/native-rows.js';
+import { binding, hasCipher, verifyLibrary } from './library.js';
 
 /**
  * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the processor's AES
@@ -33,20 +31,21 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
   return db;
 }
 
-let cipherLibrary: typeof Database | undefined;
+const open = (path: string, options?: Database.Options): Database.Database => new Database(path, { ...options, ...binding });
+let verified = false;
 
-/** An SQLite without a cipher ignores `keyStatements`, and would write plain text (I13). */
-function libraryWithCipher(): typeof Database {
-  const db = new Database(':memory:');
-  const hasCipher = db.pragma('cipher', { simple: true }) !== undefined;
-  db.close();
-  return hasCipher ? Database : EncryptingDatabase;
+function openVerified(path: string, options: Database.Options, encrypted: boolean): Database.Database {
+  // Until its restart, the daemon of an earlier release keeps the library that it has loaded.
+  if (binding === undefined) return new (encrypted && !hasCipher(open) ? EncryptingDatabase : Database)(path, options);
+  if (!verified) verifyLibrary(open);
+  verified = true;
+  return open(path, options);
 }
 
 /** The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating error. */
 function connect(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   try {
-    return new (encrypted ? (cipherLibrary ??= libraryWithCipher()) : Database)(path, options);
+    return openVerified(path, options, encrypted);
   } catch (error) {
     if (error instanceof TypeError && error.message.includes('the directory does not exist'))
       throw new OperatingError('EIO', error.message, { path, cause: error });

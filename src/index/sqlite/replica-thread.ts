@@ -9,6 +9,8 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError, type ErrorDetail } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import type { Job, JobAnswers, JobFailure, Reply, Request, ThreadData } from './worker-jobs.js';
+// The library must be chosen before a thread starts.
+import './library.js';
 
 /** The error of a job. `damaged` names the file that can no longer be trusted. */
 export class JobError extends OperatingError {

@@ -2,6 +2,7 @@
 import { closeSync, existsSync, openSync, readdirSync, readlinkSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { verifyLibrary } from '../../../src/index/sqlite/library.js';
 import { openDatabase } from '../../../src/index/sqlite/open-database.js';
 
 t.test('a page that cannot be read is an I/O error, and is not replaced by the contents of a buffer', async (t) => {
@@ -18,4 +19,11 @@ t.test('a page that cannot be read is an I/O error, and is not replaced by the c
   for (let opened; (opened = openSync(path, 'a')) < descriptor;) lower.push(opened);
   for (const each of lower) closeSync(each);
   t.throws(() => db.prepare('SELECT value FROM kept').all(), { code: /^SQLITE_IOERR/ });
+});
+
+t.test('an SQLite that hides a failed read or has no cipher is refused', async (t) => {
+  verifyLibrary((path, options) => openDatabase(path, options ?? {}));
+  const readsAnything = (): ReturnType<typeof openDatabase> => openDatabase(':memory:', {});
+  t.throws(() => verifyLibrary(readsAnything), { message: /takes a failed read for a success/, hint: /npm rebuild/ });
+  t.throws(() => verifyLibrary(() => Object.assign(readsAnything(), { pragma: () => undefined })), { message: /has no cipher/ });
 });

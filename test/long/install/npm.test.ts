@@ -53,7 +53,8 @@ for (const [name, make] of Object.entries(sources))
     });
     await rm(source, { recursive: true });
 
-    // npm builds better-sqlite3 without a cipher, so an encrypted pool needs the other library.
+    // The program must not use what the libraries' own installers have built.
+    await shell('rm -rf "$1"/lib/node_modules/ostraka/node_modules/better-sqlite3*/build', [prefix]);
     const encrypt = name === 'tarball';
     const pool = await TestPool.create(t, { raw: true, encrypt });
     const encryption = encrypt ? ['--encrypt', '--key-file', pool.keyFile, '--remember-key-file'] : [];
