@@ -59,6 +59,13 @@ groups:
         annotations:
           summary: 'Disk {{ $labels.disk }} of pool {{ $labels.pool }} predicts its own failure.'
           description: 'Replace {{ $labels.path }}{{ with $labels.serial }} (serial number {{ . }}){{ end }}.'
+      - alert: OstrakaDiskSmartWarning
+        expr: ostraka_disk_smart_warning == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Disk {{ $labels.disk }} of pool {{ $labels.pool }} has bad sectors, is worn or is too hot.'
+          description: 'Run "ostraka disk list {{ $labels.pool }}" to see its readings.'
       - alert: OstrakaDiskErrors
         expr: increase(ostraka_disk_errors_total[1h]) > 0
         labels:

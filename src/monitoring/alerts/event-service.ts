@@ -9,8 +9,9 @@ import type { Log } from '../../base/log.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';
 import type { Pool } from '../../pool/pool.js';
 import type { AlertTest, EventReport } from '../api/event-report.js';
+import { smartFindings } from '../api/smart-text.js';
 import type { StatusReport } from '../api/status-report.js';
-import { clusterConditions, smartWarning, type ClusterOutages } from '../events/conditions.js';
+import { clusterConditions, smartWarnings, type ClusterOutages } from '../events/conditions.js';
 import { addEvent, closeTrouble, eventsAfter, EventStore, readEventState, type EventState } from '../events/event-store.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
 import { withHardware } from '../events/hardware.js';
@@ -118,7 +119,7 @@ export class EventService {
       [...this.#damage],
       readOnlyReason,
       this.#options.cluster?.outages(),
-      Object.values(store.state.hardware).filter(({ smart }) => smart === 'failing').length,
+      Object.values(store.state.hardware).flatMap((each) => [...(each.smart === 'failing' ? [each.smart] : []), ...smartFindings(each)]),
     ]);
   }
 
@@ -154,7 +155,7 @@ export class EventService {
     const { store, dispatcher } = this.#parts;
     const disks = status.disks.map((disk) => withHardware(disk, store.state.hardware[disk.id]));
     const notes = [
-      ...disks.filter(({ hardware }) => hardware?.smart === 'failing').map(smartWarning),
+      ...disks.flatMap(smartWarnings),
       ...failureNotes(store.state, dispatcher.receivers),
       ...(dispatcher.failure === undefined ? [] : [`The alert receivers cannot be read: ${dispatcher.failure.message}.`]),
       ...(store.failure === undefined ? [] : [`The event history cannot be saved: ${store.failure.message}.`]),

@@ -80,6 +80,18 @@ export type HealthProblem = Infer<typeof healthProblemSchema>;
 export const shownDiskStateSchema = v.picklist(['online', 'suspect', 'offline', 'failed', 'draining', 'healing']);
 export type ShownDiskState = Infer<typeof shownDiskStateSchema>;
 
+/** What a device reports through SMART. Null means unknown. */
+export const smartReadingsSchema = v.object({
+  pending_sectors: about('Sectors that could not be read, and wait to be rewritten.', v.nullable(count)),
+  reallocated_sectors: v.nullable(count),
+  uncorrectable_sectors: v.nullable(count),
+  media_errors: about('Errors that the device could not correct, in its whole life.', v.nullable(count)),
+  wear_percent: about("The used share of an SSD's rated endurance. It may exceed 100.", v.nullable(count)),
+  temperature_celsius: v.nullable(count),
+  temperature_limit_celsius: about('The temperature that causes an alert.', v.nullable(count)),
+});
+export type SmartReadings = Infer<typeof smartReadingsSchema>;
+
 /** The device that holds a disk. For an offline disk it is the device as it was last seen. */
 export const diskHardwareSchema = v.object({
   device: about('Such as /dev/sda.', text),
@@ -87,6 +99,7 @@ export const diskHardwareSchema = v.object({
   serial: v.nullable(text),
   /** The device's own verdict. Null if smartctl is not installed, or cannot read it. */
   smart: v.nullable(v.picklist(['passed', 'failing'])),
+  readings: v.optional(smartReadingsSchema),
 });
 export type DiskHardware = Infer<typeof diskHardwareSchema>;
 

@@ -6,6 +6,7 @@ import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import { damagedText, overdueText, riskText } from '../api/copies-text.js';
+import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
 import { behindText, refusedText } from '../api/targets-text.js';
 import { diskName, isAboutDisk } from '../health/verdict.js';
@@ -44,8 +45,27 @@ function deviceSentence({ hardware }: DiskReport): string[] {
   return hardware ? [`Its device is ${hardwareText(hardware)}.`] : [];
 }
 
-export function smartWarning(disk: DiskReport): string {
-  return [`${diskName(disk)} is about to fail, according to SMART. Replace it.`, ...deviceSentence(disk)].join(' ');
+function smartConditions(disk: DiskReport, troubles: EventState['troubles'] = {}): Conditions {
+  const found: Conditions = new Map();
+  const { smart, readings } = disk.hardware ?? {};
+  const warning = (kind: string, text: string): Condition => {
+    const message = [diskName(disk), text, ...deviceSentence(disk)].join(' ');
+    return { kind, severity: 'warning', message, disk: disk.number, settleMs: 0 };
+  };
+  if (smart !== 'passed')
+    found.set(`smart:${disk.id}`, smart ? warning('smart-failing', 'is about to fail, according to SMART. Replace it.') : 'unknown');
+  for (const measure of SMART_MEASURES) {
+    const { kind, field, text, remedy } = measure;
+    const [key, amount] = [`${kind}:${disk.id}`, readings?.[field] ?? null];
+    if (amount === null) found.set(key, 'unknown');
+    else if (isAlarming(measure, readings, key in troubles))
+      found.set(key, { ...warning(kind, `reports ${text(amount)} through SMART. ${remedy}`), amount });
+  }
+  return found;
+}
+
+export function smartWarnings(disk: DiskReport): string[] {
+  return [...smartConditions(disk).values()].flatMap((each) => (each === 'unknown' ? [] : each.message));
 }
 
 function addDisk(found: Conditions, { problems }: StatusReport, disk: DiskReport): void {
@@ -67,10 +87,6 @@ function addDisk(found: Conditions, { problems }: StatusReport, disk: DiskReport
     if (shortage !== undefined) found.set(`${code}:${disk.id}`, condition(shortage));
     else if (unusable !== undefined) found.set(`${code}:${disk.id}`, 'unknown');
   }
-  const smart = `smart:${disk.id}`;
-  if (disk.hardware?.smart === 'failing')
-    found.set(smart, { kind: 'smart-failing', severity: 'warning', message: smartWarning(disk), disk: disk.number, settleMs: 0 });
-  else if (disk.hardware?.smart !== 'passed') found.set(smart, 'unknown');
 }
 
 function addPool(found: Conditions, status: StatusReport): void {
@@ -174,6 +190,7 @@ export function isScrubbing({ jobs }: StatusReport): boolean {
 export function conditionsOf(status: StatusReport, state: EventState, now: number): Conditions {
   const found: Conditions = new Map();
   for (const disk of status.disks) addDisk(found, status, disk);
+  for (const [key, condition] of status.disks.flatMap((disk) => [...smartConditions(disk, state.troubles)])) found.set(key, condition);
   addPool(found, status);
   addSpace(found, status, state);
   addScrub(found, status, state, now);

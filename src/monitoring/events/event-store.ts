@@ -18,6 +18,7 @@ import { printable } from '../../base/printable.js';
 import { ensureFolder, replacePrivateFile, type Folders, type PoolIdentity } from '../../config/folders.js';
 import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
 import { SEVERITIES, type EventReport, type Severity } from '../api/event-report.js';
+import { diskHardwareSchema } from '../api/status-report.js';
 import { EVENTS_MAX, MESSAGE_CHARACTERS_MAX } from './limits.js';
 
 const severity = v.picklist(SEVERITIES);
@@ -41,14 +42,11 @@ const stateSchema = v.object({
     v.object({ id: count, time, kind: word, ...about, health: word, resolves: v.nullable(v.object({ id: count, severity })) }),
   ),
   /** The troubles that were reported and are not over. `kinds` lists the forms that each has taken. */
-  troubles: v.record(v.string(), v.object({ id: count, kinds: v.array(word), ...about })),
+  troubles: v.record(v.string(), v.object({ id: count, kinds: v.array(word), amount: v.optional(count), ...about })),
   /** The latest start and end that were seen of each kind of job. */
   jobs: v.record(v.string(), v.object({ startedAt: time, finishedAt: time })),
   /** By disk id. `identity` tells whether the device is still the same one. */
-  hardware: v.record(
-    v.string(),
-    v.object({ identity: v.string(), device: v.string(), model: text, serial: text, smart: v.nullable(v.picklist(['passed', 'failing'])) }),
-  ),
+  hardware: v.record(v.string(), v.object({ identity: v.string(), ...diskHardwareSchema.entries })),
   /** By receiver. It has had all events up to the id `after`. */
   deliveries: v.record(v.string(), v.object({ after: count, failures: count, error: text, deliveredAt: v.nullable(time), dropped: count })),
 });
@@ -60,6 +58,8 @@ export interface NewEvent {
   readonly severity: Severity;
   readonly message: string;
   readonly disk?: number | null;
+  /** The size of a trouble that can grow, such as a number of bad sectors. */
+  readonly amount?: number;
 }
 
 export function eventFolder({ state }: Folders, { name, poolId }: PoolIdentity): string {
@@ -114,9 +114,10 @@ export function addEvent(state: EventState, time: number, event: NewEvent, resol
   return added;
 }
 
-/** Tells whether an event would repeat what was reported. Only a new form of a trouble, or a higher severity, is news. */
-export function isReported(state: EventState, key: string, { kind, severity }: NewEvent): boolean {
+/** Tells whether an event would repeat what was reported. Only a new form of a trouble, a higher severity or twice the amount is news. */
+export function isReported(state: EventState, key: string, { kind, severity, amount = 0 }: NewEvent): boolean {
   const open = state.troubles[key];
+  if (amount >= 2 * (open?.amount ?? Infinity)) return false;
   return open !== undefined && isAtLeast(open.severity, severity) && (severity === 'info' || open.kinds.includes(kind));
 }
 
@@ -126,7 +127,14 @@ export function openTrouble(state: EventState, time: number, key: string, event:
   const open = state.troubles[key];
   const { id, kind, severity, message, disk } = addEvent(state, time, event);
   const worst = open !== undefined && isAtLeast(open.severity, severity) ? open.severity : severity;
-  state.troubles[key] = { id, kinds: [...new Set([...(open?.kinds ?? []), kind])], severity: worst, message, disk };
+  state.troubles[key] = {
+    id,
+    kinds: [...new Set([...(open?.kinds ?? []), kind])],
+    severity: worst,
+    message,
+    disk,
+    ...(event.amount && { amount: event.amount }),
+  };
 }
 
 /** Records the end of a trouble, if it is open. */

@@ -4,13 +4,14 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import * as v from 'valibot';
-import { crashOnBug, ignoreFailure, orElse } from '../../base/errors.js';
+import { ignoreFailure, orElse } from '../../base/errors.js';
+import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskHardware, DiskReport } from '../api/status-report.js';
 import { physicalDevices } from '../../pool/members/devices.js';
 import { runHelper } from '../../process/helper-program.js';
 import type { EventState } from './event-store.js';
 import { SMART_TIMEOUT_MS } from './limits.js';
+import { isAsleep, parseSmartctl, readingsOf } from './smartctl.js';
 
 type Known = EventState['hardware'][string];
 
@@ -27,13 +28,6 @@ const VIRTUAL = /^\/dev\/(loop|x?vd|z?ram|nbd|rbd|zd)/;
 const LABEL_CHARACTERS_MAX = 80;
 /** The serial number follows the header of the SCSI page that holds it. */
 const VPD_HEADER_BYTES = 4;
-
-const smartSchema = v.object({
-  model_name: v.optional(v.string()),
-  scsi_model_name: v.optional(v.string()),
-  serial_number: v.optional(v.string()),
-  smart_status: v.optional(v.object({ passed: v.optional(v.boolean()) })),
-});
 
 /** Returns the first text that is not blank. A device may send any bytes. */
 function firstLabel(...texts: readonly (string | null | undefined)[]): string | null {
@@ -66,32 +60,38 @@ export function remembering(found: Known, earlier: Known | undefined): Known {
   return earlier?.identity === found.identity ? { ...earlier, device: found.device } : found;
 }
 
-/** Returns the description with the device's own answer. A device that sleeps or does not answer keeps its last state. */
+/**
+ * Returns the description with the device's own answer. A sleeping device keeps its last state, except for the temperature. If a device
+ * stops answering, what was bad stays and what was good becomes unknown (I15).
+ */
 export async function withSmart(known: Known, signal: AbortSignal): Promise<Known> {
   if (VIRTUAL.test(known.device)) return known;
-  const words = ['smartctl', '--json', '--nocheck=standby', '--info', '--health', known.device];
+  // SCSI has its counters in the error log. NVMe does not need that log.
+  const logs = known.device.startsWith('/dev/nvme') ? [] : ['--log=error'];
+  const words = ['smartctl', '--json', '--nocheck=standby', '--info', '--health', '--attributes', ...logs, known.device];
   // The exit status is a set of flags, and is not zero for a failing disk.
   const ended = await runHelper(words, { timeoutMs: SMART_TIMEOUT_MS, signal }).catch(ignoreFailure);
-  try {
-    const told = v.parse(smartSchema, JSON.parse(ended?.output ?? ''));
-    const passed = told.smart_status?.passed;
-    return {
-      ...known,
-      model: firstLabel(told.model_name, told.scsi_model_name, known.model),
-      serial: firstLabel(told.serial_number, known.serial),
-      smart: passed === undefined ? known.smart : passed ? 'passed' : 'failing',
-    };
-  } catch (error) {
-    crashOnBug(error);
-    return known;
-  }
+  if (signal.aborted) return known;
+  const told = parseSmartctl(ended?.output ?? '');
+  const [passed, asleep, readings] = [told.smart_status?.passed, isAsleep(told), { ...readingsOf(told) }];
+  for (const measure of SMART_MEASURES)
+    if (measure.field !== 'temperature_celsius' && (asleep || isAlarming(measure, known.readings)))
+      readings[measure.field] ??= known.readings?.[measure.field] ?? null;
+  const kept = asleep || known.smart === 'failing' ? known.smart : null;
+  return {
+    ...known,
+    model: firstLabel(told.model_name, told.scsi_model_name, known.model),
+    serial: firstLabel(told.serial_number, known.serial),
+    smart: passed === undefined ? kept : passed ? 'passed' : 'failing',
+    readings,
+  };
 }
 
 export function withHardware(disk: DiskReport, known: Known | undefined): DiskReport {
-  return {
-    ...disk,
-    hardware: known === undefined ? null : { device: known.device, model: known.model, serial: known.serial, smart: known.smart },
-  };
+  if (known === undefined) return { ...disk, hardware: null };
+  const { device, model, serial, smart, readings } = known;
+  const current = readings && { readings: disk.present ? readings : { ...readings, temperature_celsius: null } };
+  return { ...disk, hardware: { device, model, serial, smart, ...current } };
 }
 
 /** Names a device so that a person can find it, as in "/dev/sda (WDC WD40EFRX, serial number WD-1234)". */

@@ -29,3 +29,6 @@ export const SCRUB_OVERDUE_SECONDS = 40 * DAY_SECONDS;
 /** smartd(8) uses the same interval. */
 export const SMART_INTERVAL_MS = 30 * 60_000;
 export const SMART_TIMEOUT_MS = 30_000;
+/** Most hard disks are rated for 60 °C, and most SSDs for 70 °C. */
+export const HARD_DISK_CELSIUS_WARNED = 55;
+export const SSD_CELSIUS_WARNED = 70;

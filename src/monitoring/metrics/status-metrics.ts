@@ -3,6 +3,7 @@ import type { BackupReport } from '../../pool/backups/backup-report.js';
 import { isAtRisk } from '../../pool/backups/damage-text.js';
 import type { QuotaFigures } from '../api/quota-share.js';
 import type { TargetReport } from '../../pool/targets/target-report.js';
+import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskReport, ProblemCode, ShownDiskState, StatusReport } from '../api/status-report.js';
 import { stateSet, type Scrape, type Series } from './scrape.js';
 
@@ -93,6 +94,15 @@ function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
   scrape.gauge('disk_state', 'The current state of a disk has the value 1.', states);
   scrape.gauge('disk_taken_offline', 'Whether the operator took a disk offline.', planned);
   scrape.gauge('disk_smart_failing', 'Whether a disk fails its SMART self-assessment.', failing);
+  const alarming = perDisk(({ hardware }) => {
+    const known = SMART_MEASURES.flatMap((measure) => isAlarming(measure, hardware?.readings) ?? []);
+    return known.length === 0 ? null : known.includes(true);
+  });
+  scrape.gauge('disk_smart_warning', 'Whether a SMART reading of a disk needs attention.', alarming);
+  for (const { field, label } of SMART_MEASURES) {
+    const readings = perDisk(({ hardware }) => hardware?.readings?.[field] ?? null);
+    scrape.gauge(`disk_smart_${field}`, `${label}, according to SMART.`, readings);
+  }
   scrape.gauge('disk_size_bytes', 'The size of the file system of a disk.', space('size_bytes'));
   scrape.gauge('disk_free_bytes', 'The free space of the file system of a disk.', space('free_bytes'));
   scrape.gauge('disk_shard_bytes', 'The size of the shards on a disk.', shardBytes);

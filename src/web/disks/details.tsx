@@ -1,4 +1,5 @@
 /** Everything that the status says about one disk. */
+import { SMART_MEASURES, smartState } from '../../monitoring/api/smart-text.js';
 import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
 import { Dialog } from '../ui/dialog.js';
 import { formatBytes, formatCount, sentence } from '../ui/format.js';
@@ -18,7 +19,8 @@ export function DiskState({ disk }: { readonly disk: DiskReport }) {
 }
 
 export function Smart({ disk }: { readonly disk: DiskReport }) {
-  const smart = disk.hardware?.smart ?? null;
+  const smart = smartState(disk.hardware);
+  if (smart === 'warning') return <Badge tone="warning">Warning</Badge>;
   if (smart === null) return <span class="muted">Unknown</span>;
   return smart === 'passed' ? <>Passed</> : <Badge tone="danger">Failing</Badge>;
 }
@@ -45,6 +47,7 @@ export function DetailsDialog({
           ['Model', disk.hardware?.model],
           ['Serial number', disk.hardware?.serial],
           ['SMART', <Smart disk={disk} />],
+          ...SMART_MEASURES.map(({ label, field }): [string, string | undefined] => [label, disk.hardware?.readings?.[field]?.toString()]),
           ['Errors', formatCount(disk.errors)],
           ['Size', space(disk.size_bytes)],
           ['Free', space(disk.free_bytes)],

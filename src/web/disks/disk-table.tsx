@@ -1,4 +1,5 @@
 /** The table of the disks, with the actions on each. */
+import { smartState } from '../../monitoring/api/smart-text.js';
 import type { DiskReport } from '../../monitoring/api/status-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
@@ -138,7 +139,7 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
 
 /** Without `open` the table has no actions. */
 export function DiskTable({ disks, open }: { readonly disks: readonly DiskReport[]; readonly open: OpenDialog | undefined }) {
-  const hasSmart = disks.some(({ hardware }) => typeof hardware?.smart === 'string');
+  const hasSmart = disks.some(({ hardware }) => smartState(hardware) !== null);
   const hasDevices = disks.some(({ hardware }) => typeof hardware?.device === 'string');
   const columns = COLUMNS.filter(({ header }) => (header !== 'SMART' || hasSmart) && (header !== 'Device' || hasDevices));
   return (

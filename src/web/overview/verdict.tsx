@@ -1,4 +1,5 @@
 /** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
+import { smartFindings } from '../../monitoring/api/smart-text.js';
 import type { HealthProblem, StatusReport } from '../../monitoring/api/status-report.js';
 import { damageRemedy, isAtRisk } from '../../pool/backups/damage-text.js';
 import { Button } from '../ui/button.js';
@@ -73,6 +74,14 @@ function adviceOf(status: StatusReport): Advice {
     return {
       headline: 'The pool is healthy, but a disk is about to fail.',
       remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`,
+      onDisksPage: true,
+      isWarning: true,
+    };
+  const worn = status.disks.find(({ hardware }) => smartFindings(hardware).length > 0);
+  if (worn !== undefined)
+    return {
+      headline: 'The pool is healthy, but a disk needs attention.',
+      remedy: `Check disk ${worn.number}, which reports ${smartFindings(worn.hardware).join(', ')}.`,
       onDisksPage: true,
       isWarning: true,
     };

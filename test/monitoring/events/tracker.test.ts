@@ -1,9 +1,10 @@
 /** Feeds the tracker with status reports on a clock of its own, and checks which events it records. */
 import t from 'tap';
 import { pendingFor } from '../../../src/monitoring/alerts/dispatcher.js';
-import type { DiskReport, HealthProblem, JobReport, StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { DiskReport, HealthProblem, JobReport, StatusReport, SmartReadings } from '../../../src/monitoring/api/status-report.js';
 import { addEvent, emptyState } from '../../../src/monitoring/events/event-store.js';
 import { EVENTS_MAX } from '../../../src/monitoring/events/limits.js';
+import { readingsOf } from '../../../src/monitoring/events/smartctl.js';
 import { EventTracker } from '../../../src/monitoring/events/tracker.js';
 import { sampleCopies } from '../copies.js';
 
@@ -167,4 +168,17 @@ t.test('damage in a backup and a harmful setting of its bucket raise alerts with
   t.same(pool.show({ backups: [damaged], replicas: [] }, 30), ['backup-damaged', 'backup-at-risk']);
   t.match(pool.state.events.at(-2)?.message, 'its last copy lacks data of 2 files');
   t.same(pool.show({ backups: [{ ...damaged, damage: null, risks: [] }], replicas: [] }), ['resolved', 'resolved']);
+});
+
+t.test('a SMART reading is reported when it turns bad, when it doubles, and when it is known to be good', async (t) => {
+  const alerts = (field: keyof SmartReadings, values: (number | null)[]): string[] => {
+    const pool = new Watched();
+    const readings = { ...readingsOf({}), temperature_limit_celsius: 55 };
+    return values.map((value) =>
+      pool.show({ disks: [{ ...disk, hardware: { ...hardware, readings: { ...readings, [field]: value } } }] }).join(),
+    );
+  };
+  t.same(alerts('pending_sectors', [0, 8, 15, null, 16, 3, 0]), ['', 'smart-pending', '', '', 'smart-pending', '', 'resolved']);
+  t.same(alerts('temperature_celsius', [54, 55, 52, 56, 49]), ['', 'smart-temperature', '', '', 'resolved']);
+  t.same(alerts('wear_percent', [89, 90, 91]), ['', 'smart-wear', '']);
 });

@@ -14,7 +14,15 @@ import { noRefusals } from '../../../src/frontend/s3/api/load.js';
 import { sampleCopies } from '../copies.js';
 import { promtool, seriesOf, shipped } from './prometheus.js';
 
-const disk = { number: 1, path: '/a "b"\n\\c', role: 'data', state: 'online', errors: 0, hardware: { serial: 'X1', smart: 'failing' } };
+const readings = { pending_sectors: 480, media_errors: 0, wear_percent: 3, temperature_celsius: null };
+const disk = {
+  number: 1,
+  path: '/a "b"\n\\c',
+  role: 'data',
+  state: 'online',
+  errors: 0,
+  hardware: { serial: 'X1', smart: 'failing', readings },
+};
 const GOOD = { health: 'good', problems: [], voters: [], disks: [disk], disks_may_fail: 2 } as unknown as StatusReport;
 
 function rig(status: () => Promise<StatusReport> = () => Promise.resolve(GOOD)) {
@@ -73,6 +81,8 @@ await t.test('SMART is reported, and any path is a valid label', async (t) => {
   const { text } = await rig().metrics.render();
   t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });
   t.equal(seriesOf(text).get('disk_smart_failing{disk="1"}'), 1);
+  const read = (name: string): unknown => seriesOf(text).get(`disk_smart_${name}{disk="1"}`);
+  t.strictSame(['warning', ...Object.keys(readings)].map(read), [1, 480, 0, 3, undefined]);
 });
 
 await t.test('a histogram is cumulative, in seconds', async (t) => {

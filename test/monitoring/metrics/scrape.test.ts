@@ -9,8 +9,8 @@ import { Prometheus, promtool, RULES, seriesOf, shipped } from './prometheus.js'
 
 const FILE_BYTES = 3_000_000;
 const OBJECT_BYTES = 1_000_000;
-/** Only real hardware has a SMART state. pool-metrics.test.ts covers this metric. */
-const NEEDS_HARDWARE = 'ostraka_disk_smart_failing';
+/** Only real hardware has a SMART state. pool-metrics.test.ts covers these metrics. */
+const NEEDS_HARDWARE = ['ostraka_disk_smart_failing', 'ostraka_disk_smart_warning'];
 /** Only a pool with a backup has these. pool-metrics.test.ts covers them too. */
 const NEED_BACKUP = ['ostraka_backup_overdue', 'ostraka_backup_failed', 'ostraka_backup_damaged', 'ostraka_backup_at_risk'];
 
@@ -85,7 +85,7 @@ await t.test('every expression of the rules and the dashboard works, and uses on
     await prometheus.query(query);
   }
   const names = new Set([...charts, ...rules.map(({ query }) => query)].flatMap((each) => each.match(/ostraka_\w+/g) ?? []));
-  for (const name of [NEEDS_HARDWARE, ...NEED_BACKUP]) names.delete(name);
+  for (const name of [...NEEDS_HARDWARE, ...NEED_BACKUP]) names.delete(name);
   for (const name of names) t.not((await prometheus.query(`last_over_time(${name}[5m])`)).length, 0, `${name} exists`);
   for (const chart of charts) {
     // These two charts are empty unless a job runs or a limit is reached.

@@ -5,6 +5,7 @@ import { OperatingError } from '../../../base/errors.js';
 import { readDefinition } from '../../../config/pool-definition.js';
 import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
 import { resolvePlace } from '../../../disk/places.js';
+import { smartFindings, smartState } from '../../../monitoring/api/smart-text.js';
 import type { DiskReport, StatusReport } from '../../../monitoring/api/status-report.js';
 import { parseGroup } from '../../../pool/members/class-disks.js';
 import { findMember } from '../../../pool/members/membership-changer.js';
@@ -288,8 +289,10 @@ function print(output: Output, { disks, voters }: StatusReport): void {
   const head = ['NUMBER', 'DISK', 'STATE', 'VOTER', 'SIZE', 'USED', 'SHARDS', 'RESERVE', 'OTHER', 'FREE', 'LEVEL', 'ERRORS', 'ZONE', 'ID'];
   output.table(present(...head, hasGroups && 'GROUP'), rows, [0, 4, 5, 6, 7, 8, 9, 10, 11]);
   const devices = disks.flatMap(({ number, hardware }) => {
-    const { device, model, serial, smart } = hardware ?? {};
-    return (model ?? serial ?? smart) ? [[number, device, model, serial, smart === 'failing' ? output.colours.red(smart) : smart]] : [];
+    const { device, model, serial } = hardware ?? {};
+    const smart = smartState(hardware);
+    const shown = smart === null || smart === 'passed' ? smart : output.colours.red([smart, ...smartFindings(hardware)].join(', '));
+    return (model ?? serial ?? smart) ? [[number, device, model, serial, shown]] : [];
   });
   if (devices.length > 0) {
     output.line();
