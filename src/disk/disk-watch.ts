@@ -15,7 +15,7 @@ import { limitWait, type Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import { TRIAL_MS } from '../base/limits.js';
 import type { DiskHealth, Disk } from './device/disk.js';
-import type { DiskState, SetMember } from './disk-set.js';
+import type { DiskState, SetMember, DiskSet } from './disk-set.js';
 import type { Member } from './identity/membership.js';
 import { ReserveFile } from './device/reserve-file.js';
 import { tryWriting } from './device/trial.js';
@@ -41,7 +41,7 @@ const absentCodes: ReadonlySet<ErrnoName> = new Set(['ENOENT', 'ENOTDIR', 'ESTAL
 export const shortageCodes: ReadonlySet<ErrnoName> = new Set(['EAGAIN', 'ENOMEM', 'EMFILE', 'ENFILE', 'EINTR']);
 
 /** The parts of the disk set that a watch uses. */
-export interface WatchHost {
+export interface WatchHost extends Pick<DiskSet, 'reportFailure'> {
   readonly clock: Clock;
   /** Whether the pool needs its read-only disks now. */
   readonly wantsReadOnly: boolean;
@@ -296,6 +296,10 @@ export class DiskWatch implements SetMember {
     try {
       await this.#limitLocal(disk, disk.probe(), 'a probe');
       if (this.#readOnly) await this.#tryAgain(disk);
+      else if (disk.writeRefusal) {
+        const refusal = await disk.writeRefusal();
+        if (refusal && this.#disk === disk) this.#host.reportFailure(this.member.number, refusal);
+      }
     } catch (thrown) {
       const error = asOperatingError(thrown, { disk: this.directory });
       // The disk may have gone offline during the probe, and even have been reopened.

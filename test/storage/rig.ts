@@ -12,9 +12,9 @@ import { newUuid, type BlobId, type DiskNumber, type Uuid } from '../../src/base
 import { KiB, MiB } from '../../src/base/limits.js';
 import { type Location, contentBytesOf } from '../../src/base/data/location.js';
 import type { Disk } from '../../src/disk/device/disk.js';
+import { openNativeDisk } from '../../src/disk/device/identified-disk.js';
 import type { DiskChange, DiskSet, DiskState, SetMember } from '../../src/disk/disk-set.js';
 import type { Membership } from '../../src/disk/identity/membership.js';
-import { openNativeDisk } from '../../src/disk/device/native-disk.js';
 import { NativeStripeIo } from '../../src/disk/device/native-stripe.js';
 import type { Survival } from '../support/simulated/file.js';
 import { SimulatedMachine } from '../support/simulated/machine.js';

@@ -110,6 +110,8 @@ export interface Disk {
    * gone, ESTALE if something else is there, or EIO if it is unreadable.
    */
   probe(): Promise<void>;
+  /** Resolves with EROFS if the file system has stopped accepting writes. It writes nothing. */
+  writeRefusal?(): Promise<OperatingError | undefined>;
   /** Only a store has these two; see `ObjectClient`. */
   isAlive?(): boolean;
   harmfulSetting?(): Promise<OperatingError | undefined>;

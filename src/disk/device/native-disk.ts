@@ -1,6 +1,5 @@
 /**
- * Implements `Disk` for a real directory, using native/io. `openNativeDirectory` opens a directory. `openNativeDisk` also identifies it,
- * with a function that the caller supplies, and locks it.
+ * Gives access to a real directory and its files, using native/io. identified-disk.ts makes a `Disk` of it.
  *
  * All paths are resolved below the open descriptor, never through a path on which another file system could be mounted. A failed sync
  * poisons its file. A call that exceeds the stall limit fails the whole disk with ETIMEDOUT, and its thread is abandoned. The lock (I9) is
@@ -14,7 +13,6 @@ import { describeProcess } from '../../base/describe-process.js';
 import { isDescriptorShortage, retryOnShortage } from '../../base/async/descriptors.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
-import type { Uuid } from '../../base/data/ids.js';
 import { noTraffic, type Traffic, type Transfers } from '../../base/data/traffic.js';
 import { nativeIo, type DiskHandle, type FileHandle, type NativeIo, type Status } from '../../base/native/native-io.js';
 import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../limits.js';
@@ -33,9 +31,6 @@ export interface NativeDirectoryOptions {
 
 /** How often `close` checks whether the running calls have ended. */
 const CLOSE_POLL_MS = 10;
-
-/** Reads the disk's id from its superblock. Rejects if the superblock is missing or unreadable. */
-export type Identify = (directory: NativeDirectory) => Promise<Uuid>;
 
 type HealthCounter = keyof DiskHealth;
 
@@ -339,6 +334,10 @@ export class NativeFile implements DiskFile {
     return this.#call<number>('stat', 'readErrors', (file) => this.#io.size(file));
   }
 
+  async modifiedMs(): Promise<number> {
+    return this.#call<number>('stat', 'readErrors', (file) => this.#io.modifiedMs(file));
+  }
+
   async nextData(offset: number): Promise<number> {
     return this.#call<number>('seek in', 'readErrors', (file) => this.#io.nextData(file, offset));
   }
@@ -366,85 +365,6 @@ export class NativeFile implements DiskFile {
   }
 }
 
-/** A native directory that this process has identified and locked. */
-class NativeDisk implements Disk {
-  readonly health: DiskHealth;
-
-  constructor(
-    readonly native: NativeDirectory,
-    readonly id: Uuid,
-    private readonly identify: Identify,
-  ) {
-    this.health = native.health;
-  }
-
-  get directory(): string {
-    return this.native.directory;
-  }
-
-  get onFull(): (() => Promise<void>) | undefined {
-    return this.native.onFull;
-  }
-
-  set onFull(action: (() => Promise<void>) | undefined) {
-    this.native.onFull = action;
-  }
-
-  open(path: string, mode?: OpenMode): Promise<DiskFile> {
-    return this.native.open(path, mode, this);
-  }
-
-  list(path: string): Promise<string[]> {
-    return this.native.list(path);
-  }
-
-  makeDirectory(path: string): Promise<void> {
-    return this.native.makeDirectory(path);
-  }
-
-  syncDirectory(path: string): Promise<void> {
-    return this.native.syncDirectory(path);
-  }
-
-  unlink(path: string): Promise<void> {
-    return this.native.unlink(path);
-  }
-
-  rename(from: string, to: string): Promise<void> {
-    return this.native.rename(from, to);
-  }
-
-  capacity(): Promise<Capacity> {
-    return this.native.capacity();
-  }
-
-  syncAll(): Promise<void> {
-    return this.native.syncAll();
-  }
-
-  async probe(): Promise<void> {
-    await this.native.identityStillAt(this.directory);
-    const id = await this.identify(this.native);
-    if (id !== this.id)
-      throw new OperatingError('ESTALE', `disk ${this.directory} is not the one that was opened: its id is now ${id}, not ${this.id}`, {
-        disk: this.directory,
-        hint: 'Mount the disk that belongs here.',
-      });
-  }
-
-  externalPath(path: string): Promise<string> {
-    return this.native.externalPath(path);
-  }
-
-  traffic(): Traffic {
-    return this.native.traffic();
-  }
-
-  close(): Promise<void> {
-    return this.native.close();
-  }
-}
-
 /**
  * Opens a directory and starts its threads. It takes no lock and writes nothing.
  * @throws OperatingError such as ENOENT, ENOTDIR or EACCES.
@@ -458,26 +378,4 @@ export async function openNativeDirectory(path: string, options: NativeDirectory
     throw error;
   }
   return directory;
-}
-
-export interface NativeDiskOptions extends NativeDirectoryOptions {
-  /** Also accepts a disk whose file system is read-only. */
-  readonly forReading?: boolean;
-}
-
-/**
- * Opens a directory, identifies it and locks it. This order ensures that nothing is written to a directory that is not the expected disk.
- * @param identify reads and checks the superblock. Each `probe` calls it again.
- * @throws OperatingError from `identify`, or EBUSY if another process owns the disk.
- */
-export async function openNativeDisk(path: string, identify: Identify, options: NativeDiskOptions = {}): Promise<Disk> {
-  const directory = await openNativeDirectory(path, options);
-  try {
-    const id = await identify(directory);
-    await directory.lock(options.forReading);
-    return new NativeDisk(directory, id, identify);
-  } catch (error) {
-    await directory.close();
-    throw error;
-  }
 }

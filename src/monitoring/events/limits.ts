@@ -32,3 +32,6 @@ export const SMART_TIMEOUT_MS = 30_000;
 /** Most hard disks are rated for 60 °C, and most SSDs for 70 °C. */
 export const HARD_DISK_CELSIUS_WARNED = 55;
 export const SSD_CELSIUS_WARNED = 70;
+
+/** How often sysfs is asked whether the disks' devices still exist. */
+export const PRESENCE_INTERVAL_MS = 5000;

@@ -1,10 +1,12 @@
 /** Probes disks for a status report. A probe changes nothing, and the disk set decides what a failure means. */
 import { constants } from 'node:fs';
-import { access, statfs } from 'node:fs/promises';
+import { access, lstat, open, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
 import { limitWait, systemClock, type Cancel } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
+import { LOCK_FILE } from '../../disk/device/native-disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import { PROBE_WAIT_MS } from '../limits.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
@@ -84,9 +86,16 @@ async function ask(disk: Disk): Promise<Probe> {
 export async function fileSystemState(directory: string): Promise<FileSystemState | undefined> {
   const found = isStoreAddress(directory) ? undefined : await statfs(directory).catch(ignoreFailure);
   if (found === undefined) return undefined;
-  const readOnly = await access(directory, constants.W_OK).then(
+  const readOnly = await tryWriteAccess(directory).then(
     () => false,
     (thrown: unknown) => asOperatingError(thrown).code === 'EROFS',
   );
   return { freeBytes: found.bavail * found.bsize, freeInodes: found.files === 0 ? null : found.ffree, readOnly };
+}
+
+/** With ext4's `emergency_ro`, only opening a file fails. */
+async function tryWriteAccess(directory: string): Promise<void> {
+  await access(directory, constants.W_OK);
+  const path = join(directory, LOCK_FILE);
+  if ((await lstat(path)).isFile()) await (await open(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK)).close();
 }

@@ -92,8 +92,11 @@ export class VoterSpace {
 
   async #measure(disk: Disk): Promise<void> {
     const capacity = await disk.capacity();
+    // Measuring the replica could wake an idle disk.
+    const last = this.#measured.get(disk);
+    if (last?.freeBytes === capacity.freeBytes && last.totalBytes === capacity.totalBytes) return;
     const least = Math.min(MARGIN_BYTES_MIN, reserveBytes(capacity.totalBytes) / 2);
-    const known = this.#measured.get(disk)?.marginBytes ?? 0;
+    const known = last?.marginBytes ?? 0;
     // A batch of deletions needs a journal of the pages that it changes. A batch whose journal does not fit is applied in smaller parts.
     const needed = capacity.freeBytes > PLENTY_BYTES ? Infinity : await replicaBytes(disk).catch(orElse(known));
     this.#measured.set(disk, { ...capacity, marginBytes: Math.max(least, Math.min(needed * MARGIN_SHARE, MARGIN_BYTES_MAX)) });

@@ -5,7 +5,7 @@ import { OPEN_SEGMENTS_MAX } from '../limits.js';
 
 /** Node and its worker threads, the FUSE connection, the working replica, and a few control connections. */
 const PROCESS_DESCRIPTORS = 48;
-/** A disk's directory, its lock and its current segment, and two more while a call runs. */
+/** A disk's directory, its lock, its superblock and its current segment, and one more while a call runs. */
 const DISK_DESCRIPTORS = 5;
 /** A voter's log and mark. */
 const VOTER_DESCRIPTORS = 2;

@@ -10,7 +10,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Uuid } from '../../../src/base/data/ids.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
-import { LOCK_FILE, openNativeDirectory, openNativeDisk, type NativeDirectory } from '../../../src/disk/device/native-disk.js';
+import { openNativeDisk } from '../../../src/disk/device/identified-disk.js';
+import { LOCK_FILE, openNativeDirectory, type NativeDirectory } from '../../../src/disk/device/native-disk.js';
 import { diskConformance } from './conformance.js';
 
 const id = '0123456789abcdef0123456789abcdef' as Uuid;

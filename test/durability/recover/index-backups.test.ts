@@ -7,7 +7,7 @@ import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import type { OperatingError } from '../../../src/base/errors.js';
 import type { Disk } from '../../../src/disk/device/disk.js';
-import { openNativeDisk } from '../../../src/disk/device/native-disk.js';
+import { openNativeDisk } from '../../../src/disk/device/identified-disk.js';
 import {
   expireBackups,
   listBackups,

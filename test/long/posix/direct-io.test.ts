@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { CreateBucketCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import type { Uuid } from '../../../src/base/data/ids.js';
 import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
-import { openNativeDisk } from '../../../src/disk/device/native-disk.js';
+import { openNativeDisk } from '../../../src/disk/device/identified-disk.js';
 import { NativeStripeIo } from '../../../src/disk/device/native-stripe.js';
 import { DIRECT_WRITE_OFFSET_MIN } from '../../../src/namespace/write/write-back.js';
 import { TestPool, until, type FileSystem } from '../../support/pool.js';

@@ -7,6 +7,7 @@ import { must } from '../../../src/base/assert.js';
 import { smartState } from '../../../src/monitoring/api/smart-text.js';
 import { identifyDevice, remembering, withSmart } from '../../../src/monitoring/events/hardware.js';
 import { parseSmartctl, readingsOf } from '../../../src/monitoring/events/smartctl.js';
+import { presentDevices } from '../../../src/monitoring/events/vanished-devices.js';
 import { runHelper } from '../../../src/process/helper-program.js';
 import { writeScript } from '../alerts/rig.js';
 
@@ -107,4 +108,10 @@ t.test('a device that stops answering keeps only its bad readings', async (t) =>
   t.strictSame(await after({ ...table, smart_status: { passed: true }, temperature: { current: 40 } }), ['warning', 'passed', 480, 0, 40]);
   t.strictSame(await after(says('Device is in STANDBY mode, exit(2)')), ['warning', 'passed', 480, 0, null]);
   t.strictSame(await after(says('Smartctl open device: /dev/sda failed: Permission denied')), ['warning', null, 480, null, null]);
+});
+
+t.test('a device that is gone, empty or offline is not present', async (t) => {
+  const attributes = { 'sda/size': '80', 'sdb/size': '0', 'sdc/size': '80', 'sdc/device/state': 'transport-offline' };
+  for (const [path, text] of Object.entries(attributes)) await writeFile(await at(`block/${path}`), `${text}\n`);
+  t.same(await presentDevices(['sda', 'sdb', 'sdc', 'sdd'], root), ['sda']);
 });

@@ -13,7 +13,7 @@ import { makeBlobId, makeSegmentId, type Uuid } from '../../../src/base/data/ids
 import type { Location } from '../../../src/base/data/location.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import type { Disk } from '../../../src/disk/device/disk.js';
-import { openNativeDisk } from '../../../src/disk/device/native-disk.js';
+import { openNativeDisk } from '../../../src/disk/device/identified-disk.js';
 import { NativeStripeIo } from '../../../src/disk/device/native-stripe.js';
 import { crc32c } from '../../support/simulated/reference-codec.js';
 import { SimulatedMachine } from '../../support/simulated/machine.js';
