@@ -2,12 +2,12 @@
 import { GiB, MiB } from '../base/limits.js';
 
 /**
- * The default limit on dirty data that is not yet in a blob or a row. It allows three windows: the kernel writes back out of order, so a
+ * The least default for dirty data that is not yet in a blob or a row. It allows three windows: the kernel writes back out of order, so a
  * file can briefly have two partly filled windows while a third is being stored.
  */
 export const WRITE_BACK_BYTES_MAX = 24 * MiB;
 
-/** The default size of the read cache: four blobs, of which a sequential reader uses up to three. */
+/** The least default size of the read cache: four blobs, of which a sequential reader uses up to three. */
 export const READ_CACHE_BYTES_MAX = 32 * MiB;
 
 /** The default of the setting `audit-size`. Its share for authenticated requests holds about half a million. */

@@ -67,6 +67,18 @@ export function effectiveSettings(stored: StoredSettings): Settings {
   return { ...defaultSettings, ...stored };
 }
 
+export const CACHE_FIELDS = ['readCacheBytes', 'uploadMemoryBytes'] as const;
+
+/** The default and the largest sizes of the caches on one machine. memory.ts chooses them. */
+export type CachePlan = Readonly<Record<'defaults' | 'most', Pick<Settings, (typeof CACHE_FIELDS)[number]>>>;
+
+/** Settings travel with the disks, so one that is too large for this machine is lowered, and not refused. */
+export function settingsInForce(stored: StoredSettings, caches: CachePlan | undefined): Settings {
+  const settings = { ...defaultSettings, ...caches?.defaults, ...stored };
+  for (const field of CACHE_FIELDS) settings[field] = Math.min(settings[field], caches?.most[field] ?? Infinity);
+  return settings;
+}
+
 /**
  * The settings in force, as the namespace reads them. This is a class because V8 stores an object literal with getters as a dictionary,
  * which makes every access a hash lookup.

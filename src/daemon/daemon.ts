@@ -43,6 +43,7 @@ import { openPool, type PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
 import { SERVE } from '../process/launch.js';
 import { loopDelay, measureLoop } from '../process/loop-delay.js';
+import { ownCaches } from '../process/own-memory.js';
 import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
 import { Monitoring } from './monitoring.js';
 import { MountSession, warnUnlessWritten } from './mount-session.js';
@@ -121,7 +122,7 @@ export class Daemon {
       ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#session.openState(recovered) }),
       membershipChanged: (membership) => warnUnlessWritten(log, followMembership(folders, definition.name, membership)),
     };
-    const open = (): Promise<Pool> => openPool({ ...options, firstSettings: newPoolSettings });
+    const open = (): Promise<Pool> => openPool({ ...options, firstSettings: newPoolSettings, caches: ownCaches() });
     const staysOpen = mountpoint !== undefined || this.#served;
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, staysOpen, open));

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { buildProgram } from '../cli/program.js';
 import { Output } from '../cli/shared/output.js';
 import { ownFolders } from '../config/folders.js';
-import { defaultSettings, settingKeys } from '../config/settings.js';
+import { defaultSettings, settingKeys, CACHE_FIELDS } from '../config/settings.js';
 import { apiPage, clientDeclarations } from './api-reference.js';
 import { childrenOf, descendantsOf, nameOf, parametersOf, textAfterHelp, usageOf } from './man-pages.js';
 
@@ -48,6 +48,9 @@ function settings(): string[] {
       `## ${each.key}`,
       `${plain(each.summary.charAt(0).toUpperCase() + each.summary.slice(1))}.`,
       `Give ${plain(each.values)}. The default is \`${each.format(defaultSettings)}\`.`,
+      CACHE_FIELDS.some((field) => field === each.field)
+        ? 'The default and the limit [grow with the memory](../../start/planning.md#memory).'
+        : '',
       each.alias === undefined ? '' : `\`${each.alias}\` is an alias.`,
       each.live ? '' : 'A change takes effect at the next mount.',
     ]),

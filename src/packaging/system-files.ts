@@ -5,6 +5,7 @@ import { packageRoot } from '../base/package-root.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
 import { unitNames, unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
 import { foldersOf } from '../config/folders.js';
+import { HEAP_OPTION, heapOption } from '../config/memory.js';
 import { daemonCommand } from '../process/launch.js';
 import { FILES } from './program-files.js';
 import type { Tree } from './tree.js';
@@ -47,9 +48,13 @@ export function templateUnits(): Unit[] {
   });
 }
 
+/** The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the environment names. */
+const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/src/process/print-heap-option.js" || echo ${heapOption(0)})`;
+
 export async function addSystemFiles(tree: Tree): Promise<void> {
   await tree.write(DEBIAN_COMMAND, launcher(['$root/dist/src/cli/main.js']), 0o755);
-  const inCopy = (word: string): string => word.replace(pathToFileURL(packageRoot).href, '$root').replace(packageRoot, '$root');
+  const inCopy = (word: string): string =>
+    word.startsWith(HEAP_OPTION) ? HEAP_AT_START : word.replace(pathToFileURL(packageRoot).href, '$root').replace(packageRoot, '$root');
   await tree.write(`${FILES}/daemon`, launcher(daemonCommand().slice(1).map(inCopy)), 0o755);
   for (const [name, verb] of Object.entries(HELPERS))
     await tree.write(`/usr/sbin/${name}`, `#!/bin/sh\n${PACKAGE_MARK}\nexec ${DEBIAN_COMMAND} ${verb} "$@"\n`, 0o755);

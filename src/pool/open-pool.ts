@@ -50,7 +50,7 @@ import { MembershipChanger } from './members/membership-changer.js';
 import { Services } from './jobs/services.js';
 import { BackupJobs } from './jobs/backup-job.js';
 import type { RecoveredState } from '../process/takeover.js';
-import { effectiveSettings, LiveSettings, type Settings, type StoredSettings } from '../config/settings.js';
+import { effectiveSettings, LiveSettings, type Settings, type StoredSettings, type CachePlan } from '../config/settings.js';
 import { closeAll, Pool, type Closing } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
@@ -69,6 +69,7 @@ export interface PoolOptions {
   readonly log: Log;
   /** See `PoolSettingsOptions`. */
   readonly firstSettings?: StoredSettings;
+  readonly caches?: CachePlan;
   /** Called before each step that may be slow. */
   readonly progress: (text: string) => void;
   /** Called when the kernel's cached state of an inode is no longer valid. */
@@ -145,8 +146,8 @@ class PoolOpener {
   }
 
   async open(): Promise<Pool> {
-    const { definition, environment, log, readOnly, firstSettings } = this.#options;
-    const { clock } = environment;
+    const { definition, environment, log, readOnly, firstSettings, caches } = this.#options;
+    const { clock, changeDefinition } = environment;
     followStoreTimeout(() => effectiveSettings(definition.settings).storeTimeoutMs);
     const disks = await this.#openDisks();
     const { diskSet, traffic, outages } = disks;
@@ -161,14 +162,8 @@ class PoolOpener {
       await recordEndangered(index, doubtful);
       log('info', `${plural(doubtful.size, 'blob lacks', 'blobs lack')} shards that were not synced`, { blobs: doubtful.size });
     }
-    const settingsStore = await PoolSettings.open({
-      index,
-      definition,
-      log,
-      firstSettings,
-      changeDefinition: environment.changeDefinition,
-    });
-    const settings = effectiveSettings(settingsStore.stored);
+    const settingsStore = await PoolSettings.open({ index, definition, log, firstSettings, caches, changeDefinition });
+    const settings = settingsStore.effective;
     const undecided = (await undecidedEpoch(index)) > 0;
     const lastStop = await takeCleanStop(index, readOnly);
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);

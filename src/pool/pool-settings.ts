@@ -27,7 +27,7 @@ import {
 } from '../index/schema/pool-rows.js';
 import { tableRange, TABLES } from '../index/schema/tables.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
-import { effectiveSettings, settingKeys, type StoredSettings } from '../config/settings.js';
+import { effectiveSettings, settingKeys, type StoredSettings, settingsInForce, type CachePlan, type Settings } from '../config/settings.js';
 
 type Revised = NonNullable<PoolDefinition['synced']>;
 
@@ -37,13 +37,15 @@ export interface PoolSettingsOptions {
   readonly log: Log;
   /** What a pool gets when it is opened for the first time, unless its definition has other values. */
   readonly firstSettings?: StoredSettings | undefined;
+  /** Only a daemon has a plan. Without one, the caches do not depend on the machine. */
+  readonly caches?: CachePlan | undefined;
   /** Changes the pool's definition on this machine. Undefined in simulation. */
   readonly changeDefinition: ((change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>) | undefined;
 }
 
 export class PoolSettings {
   /** One sentence for each value that the merge replaced. */
-  readonly notices: readonly string[];
+  readonly #mergeNotices: readonly string[];
   readonly #options: PoolSettingsOptions;
   #current: Revised;
   /** The definition's settings as this process last saw them. Any other value there is a later edit. */
@@ -54,7 +56,7 @@ export class PoolSettings {
     this.#options = options;
     this.#current = current;
     this.#inDefinition = options.definition.settings;
-    this.notices = notices;
+    this.#mergeNotices = notices;
   }
 
   /** Merges the definition's settings with those on the disks, and stores the result on both sides if the index is writable. */
@@ -76,6 +78,28 @@ export class PoolSettings {
   /** The settings that were set. Some take effect only at the next mount. */
   get stored(): StoredSettings {
     return this.#current.settings;
+  }
+
+  /** The settings with this machine's defaults and limits. */
+  get effective(): Settings {
+    return settingsInForce(this.stored, this.#options.caches);
+  }
+
+  /** The defaults that depend on the machine. */
+  get defaults(): StoredSettings {
+    return this.#options.caches?.defaults ?? {};
+  }
+
+  /** One sentence for each setting that is too large for this machine. */
+  get lowered(): string[] {
+    const [wanted, effective] = [{ ...this.effective, ...this.stored }, this.effective];
+    return settingKeys
+      .filter(({ field }) => wanted[field] !== effective[field])
+      .map((key) => `The setting ${key.key} is ${key.format(wanted)}, but the daemon's memory allows only ${key.format(effective)}.`);
+  }
+
+  get notices(): string[] {
+    return [...this.#mergeNotices, ...this.lowered];
   }
 
   /** Resolves when the change is durable on the disks. @throws OperatingError EROFS, or whatever keeps it from being durable */

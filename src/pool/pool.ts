@@ -90,8 +90,9 @@ export class Pool {
   /** Stores changed settings in the index, and applies those that can change now. Returns those that wait for the next mount. */
   async changeSettings(changed: StoredSettings): Promise<SettingKey[]> {
     await this.settingsStore.change(changed);
-    const differing = settingKeys.filter(({ field }) => changed[field] !== undefined && changed[field] !== this.settings[field]);
-    for (const { field } of differing.filter(({ live }) => live)) this.settings = { ...this.settings, [field]: changed[field] };
+    const { effective } = this.settingsStore;
+    const differing = settingKeys.filter(({ field }) => changed[field] !== undefined && effective[field] !== this.settings[field]);
+    for (const { field } of differing.filter(({ live }) => live)) this.settings = { ...this.settings, [field]: effective[field] };
     return differing.filter(({ live }) => !live);
   }
 

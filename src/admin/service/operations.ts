@@ -8,6 +8,7 @@ import { settingsSchema } from '../../config/settings.js';
 import { withSnakeCase, RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { s3ReportSchema, consoleReportSchema, websiteServerReportSchema } from '../../monitoring/api/server-report.js';
 import { statusReportSchema } from '../../monitoring/api/status-report.js';
+import { withOwnHeap } from '../../process/own-memory.js';
 import { loginReportSchema, stoppedSchema, stopProgressSchema } from '../api/host.js';
 import { serviceOperation, operation, nothing } from '../api/operation.js';
 
@@ -42,11 +43,18 @@ export const serviceOperations = [
     access: 'token',
     changes: ({ settings }) => Object.keys(settings).length > 0,
     request: { settings: v.optional(settingsSchema, {}) },
-    answer: v.object({ settings: v.optional(settingsSchema), pending: about('The settings that take effect at the next mount.', texts) }),
+    answer: v.object({
+      settings: v.optional(settingsSchema),
+      pending: about('The settings that take effect at the next mount.', texts),
+      defaults: about("The defaults that depend on the daemon's memory.", v.optional(settingsSchema)),
+      warnings: v.optional(texts),
+    }),
     audit: { fields: ['settings'] },
     run: async ({ pool }, { settings }) => ({
       pending: (await pool.changeSettings(settings)).map(({ key }) => key),
       settings: pool.settingsStore.stored,
+      defaults: pool.settingsStore.defaults,
+      warnings: pool.settingsStore.lowered,
     }),
   }),
   operation({
@@ -109,7 +117,7 @@ export const serviceOperations = [
     request: { command: v.pipe(texts, v.minLength(2), v.maxLength(COMMAND_WORDS_MAX)) },
     answer: v.object({ pid: count, served: flag }),
     audit: { fields: ['command'] },
-    run: async (service, { command }) => ({ pid: process.pid, served: await service.restart(command) }),
+    run: async (service, { command }) => ({ pid: process.pid, served: await service.restart(await withOwnHeap(command)) }),
   }),
   serviceOperation({
     name: 'stop',

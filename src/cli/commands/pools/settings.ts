@@ -3,14 +3,15 @@ import type { AnswerOf } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { changeDefinition, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
 import {
-  defaultSettings,
   effectiveSettings,
   settingKey,
   settingKeys,
   settingsByName,
   type StoredSettings,
   type SettingKey,
+  CACHE_FIELDS,
 } from '../../../config/settings.js';
+import { ownCaches } from '../../../process/own-memory.js';
 import { audited } from '../../shared/audited.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';
@@ -35,11 +36,17 @@ ${settingKeys.map(settingHelp).join('\n')}`,
 }).action(async ({ context, output }, { key: words }) => {
   const changes = words.filter((text) => text.includes('='));
   const shown = words.filter((text) => !text.includes('=')).map((text) => settingKey(text));
-  const values = effectiveSettings(await exchange(context, parseChanges(changes)));
+  let changed = parseChanges(changes, {});
+  // Only the daemon knows the defaults of the caches.
+  if (changes.some((text) => text.endsWith('=default')) && CACHE_FIELDS.some((field) => field in changed))
+    changed = parseChanges(changes, (await exchange(context, {})).defaults ?? {});
+  const { settings: stored, defaults = {}, warnings = [] } = await exchange(context, changed);
+  output.warnings(warnings);
+  const values = effectiveSettings({ ...defaults, ...stored });
   const keys = shown.length > 0 ? shown : settingKeys;
   // Each setting appears as text under the name that is typed, and as a plain value under a name that ends in its unit.
   output.result({ ...settingsByName(keys, values), ...Object.fromEntries(keys.map(({ field }) => [field, values[field]])) });
-  const rows = keys.map((key) => [key.key, key.format(values), key.format(defaultSettings), key.summary]);
+  const rows = keys.map((key) => [key.key, key.format(values), key.format(effectiveSettings(defaults)), key.summary]);
   if (shown.length === 1) output.line(shown[0]?.format(values));
   else if (changes.length === 0 || shown.length > 0) output.table(['SETTING', 'VALUE', 'DEFAULT', 'MEANING'], rows, [], 3);
 });
@@ -49,12 +56,12 @@ function settingHelp({ key, alias, summary, values }: SettingKey): string {
   return [`  ${key}${alias === undefined ? '' : ` (or ${alias})`}`, ...lines.map((line) => `    ${line}`)].join('\n');
 }
 
-function parseChanges(changes: readonly string[]): StoredSettings {
+function parseChanges(changes: readonly string[], defaults: StoredSettings): StoredSettings {
   const changed: StoredSettings = {};
   for (const text of changes) {
     const at = text.indexOf('=');
     const [key, value] = [settingKey(text.slice(0, at)), text.slice(at + 1)];
-    Object.assign(changed, key.parse(value === 'default' ? key.format(defaultSettings) : value));
+    Object.assign(changed, key.parse(value === 'default' ? key.format(effectiveSettings(defaults)) : value));
   }
   return changed;
 }
@@ -67,7 +74,7 @@ function parseChanges(changes: readonly string[]): StoredSettings {
 async function exchange(
   { context, folders, output, pool: name, remote, open, send }: Session,
   changed: StoredSettings,
-): Promise<StoredSettings> {
+): Promise<Partial<AnswerOf<'settings'>>> {
   const request = { verb: 'settings', settings: changed } as const;
   const notePending = ({ pending }: AnswerOf<'settings'>): void => {
     if (pending.length > 0) output.remark(`${pending.join(', ')}: takes effect at the next mount.`);
@@ -75,7 +82,7 @@ async function exchange(
   if (remote) {
     const answer = await send(request);
     notePending(answer);
-    return answer.settings ?? {};
+    return answer;
   }
   const definition = await readDefinition(folders, name);
   const changes = Object.keys(changed).length > 0;
@@ -106,9 +113,9 @@ async function exchange(
       : "These are the values in this machine's pool definition.";
     if (changes && pool.mounted) refuse(code, problem, consequence);
     output.warning(`${problem}. ${consequence}`);
-    return settings;
+    return { settings, defaults: ownCaches().defaults };
   }
   if (pool.mounted) notePending(answer);
   // A daemon of an older version, which runs until "ostraka restart", does not report the settings.
-  return answer.settings ?? keepLocally();
+  return { ...answer, settings: answer.settings ?? (await keepLocally()) };
 }

@@ -1,0 +1,85 @@
+/** Finds how much memory this process may use, and derives the sizes of the heap and the caches from it. */
+import { readFile } from 'node:fs/promises';
+import { totalmem } from 'node:os';
+import { join, relative } from 'node:path';
+import { orElse, refuse } from '../base/errors.js';
+import { GiB, MiB } from '../base/limits.js';
+import { parseSize } from '../base/values/size.js';
+import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from './limits.js';
+import type { CachePlan } from './settings.js';
+
+/** All fixed limits, such as those on open files and S3 requests, are chosen for this heap. */
+const HEAP_BYTES_MIN = 176 * MiB;
+/** This is enough for the largest `upload-memory`. */
+const HEAP_BYTES_MAX = 32 * GiB;
+/** What a busy daemon and the kernel need besides the two caches. */
+const OTHER_BYTES = 384 * MiB;
+/** The defaults stop at five sequential readers and a few writers, because a machine may run many pools or partitions. */
+const DEFAULT_READ_CACHE_BYTES_MAX = 128 * MiB;
+const DEFAULT_WRITE_BACK_BYTES_MAX = 64 * MiB;
+/** The caches hold whole blobs. */
+const STEP_BYTES = 8 * MiB;
+
+const HIERARCHIES = [
+  { member: /^0::(.*)$/m, mount: / - cgroup2 /, files: ['memory.max', 'memory.high'] },
+  { member: /^\d+:[^:\n]*\bmemory\b[^:\n]*:(.*)$/m, mount: / - cgroup \S+ \S*\bmemory\b/, files: ['memory.limit_in_bytes', 'memory.stat'] },
+];
+
+/** Returns the least of the machine's memory and the limits of this process's cgroup and its parents. */
+export async function systemMemoryBytes(root = '/', machineBytes = totalmem()): Promise<number> {
+  const read = (...path: string[]): Promise<string> => readFile(join(root, ...path), 'utf8').catch(orElse(''));
+  const [groups, mounts] = [await read('proc/self/cgroup'), (await read('proc/self/mountinfo')).split('\n')];
+  const unescaped = (field: string): string => field.replace(/\\([0-7]{3})/g, (_, code: string) => String.fromCharCode(parseInt(code, 8)));
+  let bytes = machineBytes;
+  for (const { member, mount, files } of HIERARCHIES)
+    for (const line of mounts.filter((each) => mount.test(each))) {
+      // A container may see only a part of the hierarchy. In version 1, memory.stat includes the limits of hidden parents.
+      const [top = '/', mountpoint = ''] = line.split(' ').slice(3, 5).map(unescaped);
+      const names = relative(top, member.exec(groups)?.[1] ?? '/').split('/');
+      for (let depth = 0; depth <= names.length && names[0] !== '..'; depth++)
+        for (const file of files) {
+          const limit = /^(?:hierarchical_memory_limit )?(\d+)$/m.exec(await read(mountpoint, ...names.slice(0, depth), file))?.[1];
+          bytes = Math.min(bytes, Number(limit ?? Infinity));
+        }
+    }
+  return bytes;
+}
+
+/** Lowers the system's figure to OSTRAKA_MEMORY. @throws OperatingError EINVAL */
+export function allowedMemoryBytes(systemBytes: number, { OSTRAKA_MEMORY: given = '' } = process.env): number {
+  if (given === '') return systemBytes;
+  return Math.min(
+    systemBytes,
+    parseSize(given) ?? refuse('EINVAL', `OSTRAKA_MEMORY is "${given}", which is not a size`, 'Give one such as 2GiB.'),
+  );
+}
+
+function within(bytes: number, least: number, most = Infinity): number {
+  return Math.max(least, Math.min(most, Math.floor(bytes / STEP_BYTES) * STEP_BYTES));
+}
+
+export const HEAP_OPTION = '--max-old-space-size=';
+
+/** Returns V8's option for the limit of the heap. The heap takes only what it needs, so several processes may have the same limit. */
+export function heapOption(memoryBytes: number): string {
+  return `${HEAP_OPTION}${within(memoryBytes / 4, HEAP_BYTES_MIN, HEAP_BYTES_MAX) / MiB}`;
+}
+
+/**
+ * The caches' data lies outside the heap, but their bookkeeping is in it: under 1 KiB for each 256 KiB that is read, and for each 4 KiB of
+ * scattered writes. At their largest they therefore take a quarter of the heap together.
+ * @param heapBytes the limit that this process really has, which an earlier release may have chosen
+ */
+export function planCaches(memoryBytes: number, heapBytes: number): CachePlan {
+  const spareBytes = memoryBytes - OTHER_BYTES;
+  return {
+    defaults: {
+      readCacheBytes: within(memoryBytes / 256, READ_CACHE_BYTES_MAX, DEFAULT_READ_CACHE_BYTES_MAX),
+      uploadMemoryBytes: within(memoryBytes / 512, WRITE_BACK_BYTES_MAX, DEFAULT_WRITE_BACK_BYTES_MAX),
+    },
+    most: {
+      readCacheBytes: within(Math.min(spareBytes / 2, 32 * heapBytes), READ_CACHE_BYTES_MAX),
+      uploadMemoryBytes: within(Math.min(spareBytes / 4, heapBytes / 2), WRITE_BACK_BYTES_MAX),
+    },
+  };
+}
