@@ -6,8 +6,14 @@ import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/device
 import { isSamePlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
 import type { Pool } from '../../pool/pool.js';
 
-/** @throws OperatingError if the directory is unsuitable */
-export async function checkNewDisk(pool: Pool, path: string, zone: string | undefined, replaces?: number): Promise<string[]> {
+/** A dry run makes no trial writes. @throws OperatingError if the directory is unsuitable */
+export async function checkNewDisk(
+  pool: Pool,
+  path: string,
+  zone: string | undefined,
+  replaces?: number,
+  dryRun = false,
+): Promise<string[]> {
   const members = pool.diskSet.members();
   if (isStoreAddress(path)) {
     // An emptied store may take the place of the disk that it was.
@@ -18,7 +24,7 @@ export async function checkNewDisk(pool: Pool, path: string, zone: string | unde
       inUse.map(({ place }) => place),
     );
   } else if (members.some(({ member }) => member.voter && isStoreAddress(member.directory))) throw notAStore(path);
-  const candidate = await checkCandidate(path, 'data');
+  const candidate = await checkCandidate(path, 'data', dryRun);
   const staying = members.filter(({ member }) => member.role === 'data' && member.number !== replaces);
   const others = await Promise.all(
     staying.map(async ({ member, disk }): Promise<PlacedDisk> => {
@@ -28,5 +34,5 @@ export async function checkNewDisk(pool: Pool, path: string, zone: string | unde
     }),
   );
   const shared = await sharedDeviceWarnings([...others, { ...candidate, zone }], { involving: candidate.directory });
-  return [...fileSystemWarnings([candidate]), ...shared, ...(await tryStores([path]))];
+  return [...fileSystemWarnings([candidate]), ...shared, ...(dryRun ? [] : await tryStores([path]))];
 }

@@ -8,11 +8,13 @@ import { resolvePlace } from '../../disk/places.js';
 import { checkZone } from '../../pool/members/candidates.js';
 import { parseGroup } from '../../pool/members/class-disks.js';
 import type { MembershipChanger } from '../../pool/members/membership-changer.js';
+import { spacePreviewSchema } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
 import type { Host } from '../api/host.js';
 import { probeDisksNow, memberNamed, membersOf } from '../api/members.js';
-import { operation } from '../api/operation.js';
+import { operation, type Parsed } from '../api/operation.js';
 import { diskFields, outageAnswerSchema, changeOutage } from './outages.js';
+import { previewNewDisk } from './preview.js';
 
 const diskAnswerSchema = v.object({
   disk: v.object({ ...diskFields, state: v.picklist(['active', 'draining', 'failed']) }),
@@ -24,6 +26,7 @@ export type DiskAnswer = Infer<typeof diskAnswerSchema>;
 const disk = about("The disk's number, its path or a prefix of its id.", text);
 const directory = about('An empty directory of the server, or the address of a store.', text);
 const group = about('The group of disks, for storage classes.', v.optional(text));
+const newDisk = { directory, zone: v.nullish(text, null), group };
 const force = v.optional(flag, false);
 const changing = { changes: true, route: 'stores' } as const;
 
@@ -40,19 +43,29 @@ export const diskOperations = [
     summary: 'Add a disk',
     access: 'console-or-named',
     ...changing,
-    request: { directory, zone: v.nullish(text, null), group },
+    request: newDisk,
     answer: diskAnswerSchema,
     audit: { fields: ['directory', 'zone', 'group'] },
     async run(host, request) {
       const [{ pool }, members] = [host, await prepare(host)];
-      if (request.zone !== null) checkZone(request.zone);
-      const added = { directory: normalised(request.directory), zone: request.zone ?? undefined, group: parseGroup(request.group ?? '') };
+      const added = newDiskOf(request);
       const warnings = await host.checkNewDisk(pool, added.directory, added.zone);
       const member = await joinAt(pool, added.directory, () => members.add(added));
       // Shards that had no disk to go to can now be rebuilt.
       await startJob(pool, 'heal');
       return answer(pool, member, warnings);
     },
+  }),
+  // This is no field of disk-add, so that a daemon that does not know it cannot add the disk.
+  operation({
+    name: 'disk-preview',
+    summary: 'Report the usable space that each sensible code would have with one more disk',
+    access: 'console-or-named',
+    changes: false,
+    route: 'stores',
+    request: newDisk,
+    answer: spacePreviewSchema,
+    run: ({ pool }, request) => previewNewDisk(pool, newDiskOf(request)),
   }),
   operation({
     name: 'disk-drain',
@@ -131,6 +144,11 @@ export const diskOperations = [
     run: (host, request) => changeOutage(host, request.disk, false),
   }),
 ];
+
+function newDiskOf(request: Parsed<typeof newDisk>): { directory: string; zone: string | undefined; group: string } {
+  if (request.zone !== null) checkZone(request.zone);
+  return { directory: normalised(request.directory), zone: request.zone ?? undefined, group: parseGroup(request.group ?? '') };
+}
 
 /** The console sends an address as it was typed. */
 function normalised(place: string): string {

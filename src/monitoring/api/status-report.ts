@@ -242,6 +242,7 @@ export const statusReportSchema = v.object({
   problems: about('Why the pool is not healthy, the worst problem first.', v.array(healthProblemSchema)),
   /** It is the least that any storage class, the index and any endangered blob survives now. */
   disks_may_fail: about('How many more disks can fail without loss of data. It is absent while the pool is closed.', v.optional(count)),
+  unusable_bytes: about('The space on the disks that no class can fill. Null if that is unknown.', v.nullish(count)),
   warnings: about("Risks in the pool's layout, such as disks that share a device. They do not affect its health.", texts),
   messages: about('The messages of `problems`, followed by notes that do not affect health.', texts),
   code: about('K+M of the class STANDARD or, while the pool is closed, the code with which it was created.', text),

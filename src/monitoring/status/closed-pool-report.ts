@@ -19,6 +19,7 @@ import { readEventState } from '../events/event-store.js';
 import { identifyDevice, remembering, withHardware } from '../events/hardware.js';
 import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
+import { withUnusableSpace } from './unusable-space.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;
 
@@ -65,7 +66,11 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     state: deadMount === undefined ? 'unmounted' : 'dead',
     health,
     problems,
-    warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
+    ...withUnusableSpace(
+      await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
+      examined,
+      found.some(({ superblock }) => superblock.features?.includes('classes')) ? undefined : membership,
+    ),
     messages: [...problems.map(({ message }) => message), ...(membership === undefined ? [] : indexRisks(membership))],
     code: definition.code,
     encrypted: definition.encryption !== undefined || found.some(({ superblock }) => isEncrypted(superblock)),

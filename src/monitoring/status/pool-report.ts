@@ -44,6 +44,7 @@ import { reportClasses } from './class-status.js';
 import { reportQuotas } from './quota-usage.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 import { restoreNotes } from './restore-notes.js';
+import { withUnusableSpace } from './unusable-space.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -131,7 +132,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     health,
     problems,
     disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
-    warnings,
+    ...withUnusableSpace(warnings, examined, membership, pool.namespace.classes.defined),
     messages: [...problems.map(({ message }) => message), ...copyNotes(copies, options.name), ...targetNotes(options.targets), ...remarks],
     code: formatCode(pool.namespace.classes.defined.get()),
     ...classes.status,

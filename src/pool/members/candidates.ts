@@ -44,8 +44,8 @@ function storeCandidate(address: string, role: 'data' | 'witness'): Candidate {
   return { directory: address, role, device: undefined, inode: undefined, fileSystem: undefined, freesParts: true, inMemory: false };
 }
 
-/** Checks that the path is a writable directory with enough free space, and is not inside a pool. */
-export async function checkCandidate(path: string, role: 'data' | 'witness'): Promise<Candidate> {
+/** Checks that the path is a writable directory with enough free space, and is not inside a pool. A dry run makes no trial write. */
+export async function checkCandidate(path: string, role: 'data' | 'witness', dryRun = false): Promise<Candidate> {
   const directory = resolvePlace(path);
   if (isStoreAddress(directory)) return storeCandidate(directory, role);
   const word = role === 'data' ? 'disk' : 'witness';
@@ -78,7 +78,7 @@ export async function checkCandidate(path: string, role: 'data' | 'witness'): Pr
       device: found.dev,
       inode: found.ino,
       fileSystem: await fileSystemOf(directory),
-      freesParts: role === 'witness' || (await tryParts(directory)),
+      freesParts: dryRun || role === 'witness' || (await tryParts(directory)),
       inMemory: space.type === TMPFS_MAGIC,
     };
   } catch (error) {

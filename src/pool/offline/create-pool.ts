@@ -20,9 +20,10 @@ import { isStoreAddress, withDirectory } from '../../disk/identity/disk-opener.j
 import { UNFINISHED_MARK, checkUnused } from '../../disk/identity/superblock-file.js';
 import { RESERVE_FILE } from '../../disk/device/reserve-file.js';
 import { TRIAL_FILE } from '../../disk/device/trial.js';
-import { withUnfinished } from '../../disk/identity/unfinished.js';
+import { withUnfinished, isMarked } from '../../disk/identity/unfinished.js';
 import { SUPERBLOCK_FILE } from '../../disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../quorum/format/voter-format.js';
+import { Forecast, type ForecastDisk } from '../../storage/disks/forecast.js';
 import { checkCandidate, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
 import { checkCode, defaultCode, describeZoneLoss, planVoters, type VoterPlan } from '../../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../environment.js';
@@ -30,9 +31,10 @@ import { ensureFolder, poolPaths, type Folders } from '../../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';
 import { initialisePool } from './initialise-pool.js';
 import { addDefinition, checkPoolName, findDefinition, nameTaken, type PoolDefinition } from '../../config/pool-definition.js';
-import { openPlace } from '../../disk/places.js';
+import { openPlace, placeOpener } from '../../disk/places.js';
 import { indexRisks } from '../members/index-risks.js';
 import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
+import { capacityAt, previewCodes, type SpacePreview } from './space-preview.js';
 
 export interface CreateOptions {
   readonly folders: Folders;
@@ -65,29 +67,78 @@ export interface Created {
   readonly notes: readonly string[];
 }
 
-/** @throws OperatingError with the directory at fault; no pool was created then */
-export async function createPool(options: CreateOptions): Promise<Created> {
-  const { folders, name, encryption } = options;
+interface Examined {
+  readonly candidates: readonly Candidate[];
+  readonly disks: readonly Candidate[];
+  readonly zones: ReadonlyMap<string, string>;
+  readonly zoneOf: readonly (string | undefined)[];
+  readonly code: Code;
+  /** The indexes of the disks that are stores. */
+  readonly stores: readonly number[];
+}
+
+async function examine(options: CreateOptions, dryRun: boolean): Promise<Examined> {
+  const { folders, name } = options;
   checkPoolName(name);
   if ((await findDefinition(folders, name)) !== undefined) throw nameTaken(name);
   if (options.disks.length + options.witnesses.length > POOL_DISKS_MAX)
     throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`, { hint: 'Create two pools.' });
   const candidates: Candidate[] = [];
-  for (const path of options.disks) candidates.push(await checkCandidate(path, 'data'));
+  for (const path of options.disks) candidates.push(await checkCandidate(path, 'data', dryRun));
   for (const path of options.witnesses) candidates.push(await checkCandidate(path, 'witness'));
   refuseTwice(candidates);
   const disks = candidates.filter(({ role }) => role === 'data');
   const zones = await parseZones(options.zones, disks);
   const zoneOf = disks.map(({ directory }) => zones.get(directory));
   const code = options.code ?? defaultCode(disks.length);
-  checkCode(code, zoneOf);
   const stores = disks.flatMap(({ directory }, index) => (isStoreAddress(directory) ? [index] : []));
+  return { candidates, disks, zones, zoneOf, code, stores };
+}
+
+async function measure({ disks, zoneOf }: Pick<Examined, 'disks' | 'zoneOf'>, groups: readonly string[] = []): Promise<ForecastDisk[]> {
+  const measured: ForecastDisk[] = [];
+  for (const [index, { directory }] of disks.entries())
+    measured.push({ ...(await capacityAt(directory)), directory, zone: zoneOf[index], group: groups[index] ?? '', active: true });
+  return measured;
+}
+
+/**
+ * Makes the checks of `createPool` that need no write, and compares codes.
+ * @param groups the group of each disk
+ */
+export async function previewPool(options: CreateOptions, groups: readonly string[]): Promise<SpacePreview> {
+  const { candidates, disks, zoneOf, code, stores } = await examine(options, true);
+  for (const { directory } of candidates)
+    await withDirectory(placeOpener(), directory, async (opened) => ((await isMarked(opened)) ? undefined : checkUnused(opened)));
+  const measured = await measure({ disks, zoneOf }, groups);
+  const warnings = [
+    ...fileSystemWarnings(disks),
+    ...(await sharedDeviceWarnings(disks.map((disk, index) => ({ ...disk, zone: zoneOf[index] })))),
+  ];
+  const [forecast, chosen] = [new Forecast(measured), [{ ...code, group: '' }]];
+  try {
+    checkCode(code, zoneOf);
+    planVoters(code, zoneOf, options.witnesses.length, stores);
+  } catch (thrown) {
+    // If the default does not fit, the list shows what does.
+    if (options.code !== undefined) throw thrown;
+    return { codes: previewCodes(forecast, [], groups), warnings: [...warnings, `${asOperatingError(thrown).message}. Give --code.`] };
+  }
+  return { codes: previewCodes(forecast, chosen, groups), warnings: [...warnings, ...forecast.warnings(chosen)] };
+}
+
+/** @throws OperatingError with the directory at fault; no pool was created then */
+export async function createPool(options: CreateOptions): Promise<Created> {
+  const { folders, name, encryption } = options;
+  const { candidates, disks, zones, zoneOf, code, stores } = await examine(options, false);
+  checkCode(code, zoneOf);
   const plan = planVoters(code, zoneOf, options.witnesses.length, stores);
   const keys = encryption && new PoolKeys(systemRandom.bytes(KEY_BYTES));
   const environment = creationEnvironment(() => undefined, keys);
   const removed = await removeUnfinished(environment, candidates);
   for (const { directory } of candidates) await withDirectory(environment.opener, directory, checkUnused);
   const storeWarnings = await tryStores(disks.map(({ directory }) => directory));
+  const unusable = new Forecast(await measure({ disks, zoneOf })).warnings([{ ...code, group: '' }]);
   const own = poolPaths(folders, name).witness;
   if (plan.ownWitness) await checkOwnWitness(own);
   const membership = formMembership(environment, name, code, plan, candidates, zones, plan.ownWitness ? own : undefined);
@@ -108,7 +159,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
   warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
-  warnings.push(...indexRisks(membership), ...storeWarnings);
+  warnings.push(...indexRisks(membership), ...storeWarnings, ...unusable);
   if (stores.length > 0 || zones.size > 0) notes.push(describeZoneLoss(code, zoneOf));
   if (removed.length > 0) notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
   return { definition, membership, keys, warnings, notes };

@@ -1,12 +1,15 @@
 /**
- * Computes how much user data disks of given sizes can hold under a code. These are pure functions, called by space.ts.
+ * Computes how much user data disks of given sizes can hold under a code. These are pure functions.
  *
  * Suppose each stripe has n shards, and all stripes together have T bytes per shard. A disk of r bytes contributes at most min(r, T),
  * because it holds at most one shard of a stripe, and a zone contributes at most limit × T. T fits if the contributions add up to n × T (to
  * see this, fill one disk after another and wrap around). The sum is concave in T, so bisection finds the largest T.
  */
-import type { Zoned } from './placement.js';
-import { zoneKey } from './placement.js';
+import { BLOB_BYTES_MAX } from '../../base/limits.js';
+import type { Code } from '../../base/values/code.js';
+import { shardBytesOf } from '../format/record.js';
+import { RECORD_HEADER_BYTES } from '../limits.js';
+import { shardsThatFit, zoneKey, type Zoned } from './placement.js';
 
 /** A disk and the bytes on it that shards may take. */
 export interface SizedDisk extends Zoned {
@@ -45,4 +48,10 @@ export function shardBytesThatFit(disks: readonly SizedDisk[], shards: number, l
 /** Converts `each` bytes per shard to bytes of user data, given that every `shardBytes` need a header of `headerBytes`. */
 export function userBytes(each: number, k: number, shardBytes: number, headerBytes: number): number {
   return Math.floor((each * k * shardBytes) / (shardBytes + headerBytes));
+}
+
+/** Returns the user data that fits. With too few disks for the code, blobs are written with fewer shards. */
+export function usableBytes(disks: readonly SizedDisk[], { k, m }: Code, limit: number): number {
+  const shards = Math.min(k + m, shardsThatFit(disks, limit));
+  return shards < k ? 0 : userBytes(shardBytesThatFit(disks, shards, limit), k, shardBytesOf(BLOB_BYTES_MAX, k), RECORD_HEADER_BYTES);
 }

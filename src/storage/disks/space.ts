@@ -6,15 +6,14 @@
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
-import { BLOB_BYTES_MAX, CAPACITY_AGE_MS } from '../../base/limits.js';
+import { CAPACITY_AGE_MS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet, SetMember } from '../../disk/disk-set.js';
-import { shardBytesThatFit, userBytes, type SizedDisk } from './capacity.js';
+import { type SizedDisk, usableBytes } from './capacity.js';
 import { shardsThatFit, zoneLimit, type Candidate } from './placement.js';
-import { shardBytesOf } from '../format/record.js';
 import type { ClassLayout, PoolCapacity } from '../api/storage.js';
-import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN, RECORD_HEADER_BYTES } from '../limits.js';
+import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN } from '../limits.js';
 
 /** Returns the space on a disk of this size that new blobs may not use. */
 export function reserveBytes(totalBytes: number): number {
@@ -180,11 +179,7 @@ export class Space {
     const members = this.dataMembers(group).filter(({ member }) => member.state === 'active');
     const zoned = members.map(({ member }) => ({ disk: member.number, zone: member.zone }));
     const limit = zoneLimit(zoned, k, m);
-    const shardBytes = shardBytesOf(BLOB_BYTES_MAX, k);
-    const usable = (disks: readonly SizedDisk[]): number => {
-      const shards = Math.min(k + m, shardsThatFit(disks, limit));
-      return shards < k ? 0 : userBytes(shardBytesThatFit(disks, shards, limit), k, shardBytes, RECORD_HEADER_BYTES);
-    };
+    const usable = (disks: readonly SizedDisk[]): number => usableBytes(disks, { k, m }, limit);
     const all: SizedDisk[] = [];
     const free: SizedDisk[] = [];
     let rawTotalBytes = 0;

@@ -224,6 +224,7 @@ export async function tour(call: Call): Promise<void> {
 export async function changeDisks(call: Call, { root }: TestPool): Promise<void> {
   const [added, replacement] = [join(root, 'added'), join(root, 'replacement')];
   await Promise.all([mkdir(added), mkdir(replacement)]);
+  await call('disk-preview', { directory: added });
   await call('disk-add', { directory: added });
   await call('class-group', { group: 'new', disks: [added] });
   await call('offline', { disk: added });

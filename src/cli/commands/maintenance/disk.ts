@@ -22,6 +22,7 @@ import { diskCells } from '../reports.js';
 import { formatSize, formatLevel, present } from '../../shared/values.js';
 import { requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
+import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
 import { followConversion } from './class.js';
 import { removeRebuiltDisks } from './jobs.js';
 
@@ -65,12 +66,15 @@ system knows them. An offline disk is shown as it was last seen.`,
       '<DIR>': 'an empty directory on the new disk, or the address of an S3 store',
       '--zone <LABEL>': "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob",
       '--group <GROUP>': "the disk's group, for storage classes",
+      '--dry-run': DRY_RUN_HELP,
     },
     help: `
 The disk receives new data at once. To move some of the existing data to it, run
 "ostraka rebalance".`,
     examples: ['photos /mnt/g', "photos 's3://shards/photos?endpoint=https://s3.example.com'"],
-  }).action(async ({ context, output, pool, send }, { dir, zone = null, group }) => {
+  }).action(async ({ context, output, pool, send }, { dir, zone = null, group, dryRun }) => {
+    if (dryRun)
+      return printSpacePreview(output, pool, await send({ verb: 'disk-preview', directory: serverPlace(context, dir), zone, group }));
     const answer = warned(output, await send({ verb: 'disk-add', directory: serverPlace(context, dir), zone, group }));
     const { disk: added } = answer;
     output.result(answer);

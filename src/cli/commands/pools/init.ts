@@ -10,12 +10,13 @@ import type { PoolDefinition } from '../../../config/pool-definition.js';
 import { resolvePlace } from '../../../disk/places.js';
 import { notEncrypted } from '../../../pool/key-check.js';
 import { parseGroup } from '../../../pool/members/class-disks.js';
-import { type NewEncryption, createPool } from '../../../pool/offline/create-pool.js';
+import { type NewEncryption, createPool, previewPool } from '../../../pool/offline/create-pool.js';
 import { unlockSlots } from '../../keys/find-key.js';
 import { checkKeyFilePlace, REMEMBER_HELP, pathToRemember, firstSecrets, placesOf, printRecoveryKey } from '../../keys/read-secret.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import type { Work } from '../../shared/with-pool.js';
+import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
 
 export const init = command('init', 'create a pool from empty directories, each on its own disk', {
   takes: {
@@ -29,6 +30,7 @@ export const init = command('init', 'create a pool from empty directories, each 
     '--encrypt': 'encrypt everything that the pool stores',
     '--key-file <FILE>': 'with --encrypt: the file that holds the key or passphrase; - means standard input',
     '--remember-key-file': REMEMBER_HELP,
+    '--dry-run': DRY_RUN_HELP,
   },
   help: `
 With --encrypt, the command asks for a passphrase unless --key-file is given,
@@ -41,6 +43,7 @@ A store holds no copy of the index; local disks and witnesses do.
 
 Example:
   ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}
+  ostraka init photos --dry-run --disk /mnt/{a,b,c,d}
   ostraka init private --encrypt --disk /mnt/{a,b,c,d,e,f}
   ostraka init wide --disk 's3://shards/wide?endpoint=https://'{a,b,c}.example \\
     --zone a b c --witness /mnt/{x,y,z}/wide`,
@@ -50,20 +53,17 @@ Example:
     const code = given.code === undefined ? undefined : parseCode(given.code);
     if (!encrypt && (given.keyFile ?? given.rememberKeyFile) !== undefined)
       refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
+    const layout = { folders, name, disks, code, witnesses, zones };
+    if (given.dryRun) {
+      const groupOf = disks.map((_, index) => [...groups].findLast(([, numbers]) => numbers.includes(String(index + 1)))?.[0] ?? '');
+      return printSpacePreview(output, name, await previewPool(layout, groupOf));
+    }
     const recoveryKey = newRecoveryKey(systemRandom);
     const encryption: NewEncryption | undefined = encrypt && {
       keyFile: given.rememberKeyFile && (await pathToRemember(given.keyFile)),
       secrets: (directories) => firstSecrets(context, recoveryKey, directories),
     };
-    const { definition, membership, keys, warnings, notes } = await createPool({
-      folders,
-      name,
-      disks,
-      code,
-      witnesses,
-      zones,
-      encryption,
-    });
+    const { definition, membership, keys, warnings, notes } = await createPool({ ...layout, encryption });
     if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
     await beginAction(context, name, 'init', { code: definition.code, directories: placesOf(definition).directories })('ok');
     output.warnings(warnings);
