@@ -80,6 +80,8 @@ export class BackupJobs {
   #refusal: OperatingError | undefined;
   #timer: Cancel | undefined;
   #stopped = false;
+  /** The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another listing. */
+  #listed: { readonly disk?: Disk; readonly seconds: number } = { seconds: -Infinity };
 
   constructor(options: BackupJobsOptions) {
     this.#options = options;
@@ -120,11 +122,14 @@ export class BackupJobs {
   async #backUpIfDue(jobs: JobRunner): Promise<void> {
     const { clock, log, settings } = this.#options;
     try {
-      let newest = -Infinity;
-      const now = clock.now().seconds;
-      for (const disk of this.#candidates())
-        for (const file of await listBackups(disk, now)) newest = Math.max(newest, backupDate(file, now));
-      if (this.#stopped || (now - newest) * 1000 < settings().snapshotIntervalMs) return;
+      const [now, disks] = [clock.now().seconds, this.#candidates()];
+      const isRecent = (): boolean => (now - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
+      if (isRecent() && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return;
+      this.#listed = { seconds: -Infinity };
+      for (const disk of disks)
+        for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now)))
+          if (seconds > this.#listed.seconds) this.#listed = { disk, seconds };
+      if (this.#stopped || isRecent()) return;
       await jobs.start('snapshot');
     } catch (error) {
       log('warn', `the periodic index backup could not be started: ${asOperatingError(error).message}`);

@@ -53,6 +53,8 @@ export class Freeing {
    */
   readonly #touched = new Set<string>();
   readonly #large = new Map<string, number>();
+  /** The older segments at the last survey. No more can appear, and another listing would wake an idle disk. */
+  readonly #listed = new WeakMap<DiskSegments, readonly SegmentId[]>();
   readonly #named = new Map<string, number>();
 
   constructor(pool: Pool) {
@@ -332,16 +334,20 @@ export class Freeing {
   /** See `Storage.survey`. */
   async survey(disk: DiskNumber, count: number): Promise<void> {
     const diskSegments = this.#pool.segmentsOn(disk);
+    const isSparse = (key: string, sizeBytes: number): boolean =>
+      this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * COMPACT_LIVE_SHARE;
+    const isSurveyed = (key: string, largeBytes = this.#large.get(key)): boolean =>
+      this.#sealed.has(key) || (largeBytes !== undefined && !isSparse(key, largeBytes));
+    if (this.#listed.get(diskSegments)?.every((segment) => isSurveyed(`${disk}/${segment}`))) return;
+    const segments = await this.#olderSegments(diskSegments);
+    this.#listed.set(diskSegments, segments);
     let visited = 0;
-    for (const segment of await this.#olderSegments(diskSegments)) {
+    for (const segment of segments) {
       const key = `${disk}/${segment}`;
-      const isSparse = (sizeBytes: number): boolean =>
-        this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * COMPACT_LIVE_SHARE;
-      const largeBytes = this.#large.get(key);
-      if (this.#sealed.has(key) || (largeBytes !== undefined && !isSparse(largeBytes))) continue;
+      if (isSurveyed(key)) continue;
       if (visited++ === count) return;
-      const sizeBytes = largeBytes ?? (await this.#sizeOf(diskSegments, segment));
-      if (sizeBytes >= SMALL_SEGMENT_BYTES && !isSparse(sizeBytes)) {
+      const sizeBytes = this.#large.get(key) ?? (await this.#sizeOf(diskSegments, segment));
+      if (sizeBytes >= SMALL_SEGMENT_BYTES && !isSparse(key, sizeBytes)) {
         this.#large.set(key, sizeBytes);
         continue;
       }
