@@ -16,8 +16,8 @@ import './library.js';
 export class JobError extends OperatingError {
   readonly damaged: JobFailure['damaged'];
 
-  constructor({ code, message, damaged }: Pick<JobFailure, 'code' | 'message' | 'damaged'>, detail: ErrorDetail) {
-    super(code, message, detail);
+  constructor({ code, message, hint, damaged }: Omit<JobFailure, 'bug'>, detail: ErrorDetail) {
+    super(code, message, { ...detail, hint: hint ?? detail.hint });
     this.damaged = damaged;
   }
 }

@@ -388,7 +388,9 @@ async function serve({ id, job }: Request): Promise<void> {
     const message = error instanceof Error ? ((bug ? error.stack : undefined) ?? error.message) : String(error);
     const damaged =
       error instanceof DamagedLogError ? 'log' : error instanceof DamagedSourceError ? 'source' : isDamage(error) ? 'own' : 'none';
-    reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : errnoOf(error), message, damaged, bug } });
+    // A native module that cannot be loaded has a remedy of its own.
+    const hint = error instanceof OperatingError && error.code === 'ENOENT' ? error.hint : undefined;
+    reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : errnoOf(error), message, hint, damaged, bug } });
   }
 }
 

@@ -100,6 +100,7 @@ export interface Request {
 export interface JobFailure {
   readonly code: ErrnoName;
   readonly message: string;
+  readonly hint?: string | undefined;
   readonly damaged: 'none' | 'own' | 'source' | 'log';
   /** True for a programmer error, which ends the process. */
   readonly bug: boolean;

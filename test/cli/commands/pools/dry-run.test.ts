@@ -61,5 +61,9 @@ t.test('space is unusable only if no class can fill it', async (t) => {
   t.match(forecast.warnings([mirror]), [/of \/2, because no class uses/]);
   t.same(forecast.warnings([{ ...mirror, group: '' }]), []);
   t.same(forecast.sensible('').map(formatCode), ['1+1', '2+1', '3+1', '1+2', '2+2']);
-  t.same(new Forecast(disks.map((each) => ({ ...each, directory: 's3://bucket/a' }))).warnings([wide]), [], 'stores without a size');
+  t.same(
+    new Forecast(disks.map((each) => ({ ...each, directory: 's3://bucket/a?endpoint=http://127.0.0.1:1' }))).warnings([wide]),
+    [],
+    'stores without a size',
+  );
 });
