@@ -10,7 +10,7 @@ import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
 import { segmentEpoch, type DiskNumber, type SegmentId } from '../../base/data/ids.js';
 import { COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
-import type { DiskFile } from '../../disk/device/disk.js';
+import type { DiskFile, Disk } from '../../disk/device/disk.js';
 import { freeRecordSpace } from '../format/freed-record.js';
 import { isFull, type Pool } from '../disks/pool.js';
 import { recordBytesOf, type RecordHeader } from '../format/record.js';
@@ -54,7 +54,7 @@ export class Freeing {
   readonly #touched = new Set<string>();
   readonly #large = new Map<string, number>();
   /** The older segments at the last survey. No more can appear, and another listing would wake an idle disk. */
-  readonly #listed = new WeakMap<DiskSegments, readonly SegmentId[]>();
+  readonly #listed = new WeakMap<Disk, readonly SegmentId[]>();
   readonly #named = new Map<string, number>();
 
   constructor(pool: Pool) {
@@ -338,9 +338,10 @@ export class Freeing {
       this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * COMPACT_LIVE_SHARE;
     const isSurveyed = (key: string, largeBytes = this.#large.get(key)): boolean =>
       this.#sealed.has(key) || (largeBytes !== undefined && !isSparse(key, largeBytes));
-    if (this.#listed.get(diskSegments)?.every((segment) => isSurveyed(`${disk}/${segment}`))) return;
+    const open = diskSegments.disk;
+    if (open === undefined || this.#listed.get(open)?.every((segment) => isSurveyed(`${disk}/${segment}`))) return;
     const segments = await this.#olderSegments(diskSegments);
-    this.#listed.set(diskSegments, segments);
+    this.#listed.set(open, segments);
     let visited = 0;
     for (const segment of segments) {
       const key = `${disk}/${segment}`;

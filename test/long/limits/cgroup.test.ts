@@ -43,8 +43,8 @@ t.test('512 MB', { skip: !(await exists(limit)) && 'no memory cgroup can be crea
   const mount = [process.execPath, join(packageRoot, 'bin/ostraka.js'), 'mount', pool.name, pool.mountpoint];
   await shell('echo $$ >"$1/cgroup.procs"; shift; exec "$@"', [group, ...mount], { env: { ...pool.env, NODE_OPTIONS: '' } });
   await pool.ostraka(['restart', pool.name]);
-  t.match((await pool.ostraka(['settings', pool.name, 'read-cache=16G'])).stderr, /read-cache is 16GiB.* 48MiB/);
-  t.match((await pool.ostraka(['status', pool.name])).stdout, /upload-memory is 16GiB.* 24MiB/);
+  t.match((await pool.ostraka(['settings', pool.name, 'read-cache=16G'])).stderr, /read-cache is 16384MiB.* 48MiB/);
+  t.match((await pool.ostraka(['status', pool.name])).stdout, /upload-memory is 16384MiB.* 24MiB/);
   const pid = await pool.pid();
   await shell(WORK, [pool.mountpoint], { limitMs: 400_000 });
   t.equal(await pool.pid(), pid, `the daemon has survived, with a peak of ${(await pool.memory()).peakBytes >> 20} MiB`);
