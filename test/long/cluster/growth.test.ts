@@ -27,6 +27,8 @@ void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), 
       [number, path.replace(/partition-\d/, ''), zone].join(),
     );
   const writer = await Writer.create(t, two, ['first', 'second']);
+  // The second command would be refused if the first had added the store.
+  t.match((await one.ostraka(['disk', 'add', CLUSTER, store.address('d'), '--dry-run'])).stdout, /in use, now/, 'a dry run');
   await one.ostraka(['disk', 'add', CLUSTER, store.address('d'), '--zone', 'd']);
   await one.ostraka(['disk', 'replace', CLUSTER, '1', store.address('e'), '--watch']);
   await one.ostraka(['disk', 'remove', CLUSTER, '1'], true);

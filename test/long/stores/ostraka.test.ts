@@ -26,6 +26,7 @@ await t.test('a refused init leaves nothing, and repeats no secret', async (t) =
   await t.rejects(init(rig.address(1)), /refused access/);
   const { stderr } = await rig.pool.ostraka(['init', 'refused', '--disk', `${rig.address(0)}&secret=HIDDEN`], { mayFail: true });
   t.ok(stderr.includes('must not contain credentials') && !stderr.includes('HIDDEN'));
+  t.match(await init(rig.address(1), '--dry-run'), /1\+1 .* chosen/, 'a dry run needs no PUT');
   t.same(await readdir(join(rig.pool.root, 'config')).catch(() => []), []);
   t.match(await init(rig.address(2)), /is ready/);
 });
