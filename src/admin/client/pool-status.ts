@@ -5,7 +5,7 @@
 import { readFile } from 'node:fs/promises';
 import { systemClock } from '../../base/async/clock.js';
 import { describeProcess } from '../../base/describe-process.js';
-import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { crashOnBug, isErrno, OperatingError, orElse, asOperatingError } from '../../base/errors.js';
 import { nodeNotRunning } from '../../config/cluster-settings.js';
 import type { Folders } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
@@ -17,6 +17,8 @@ import { reachDaemon } from '../socket/control-client.js';
 const EXIT_POLL_MS = 20;
 /** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
 const OWNER_LIMIT_MS = 10_000;
+/** A daemon that has opened the pool for another machine's backup can be stopped only once it has finished its start. */
+const [SERVED_BACKUP, SERVED_BACKUP_LIMIT_MS] = ['backup serve', 600_000];
 const OWNER_POLL_MS = 250;
 
 /** Asks the daemon for the status, or examines the disks if no daemon runs. */
@@ -51,16 +53,17 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
  * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or open for a command
  */
 export async function refuseMountedPool(folders: Folders, definition: PoolDefinition, { staysOpen = false } = {}): Promise<void> {
-  if (staysOpen) await endServedBackup(folders, definition);
-  await refuseServedPool(folders, definition);
+  await refuseServedPool(folders, definition, staysOpen);
   await refuseWaitingMount(definition);
 }
 
 /** @throws OperatingError EBUSY with the pid of the daemon that answers */
-async function refuseServedPool(folders: Folders, definition: PoolDefinition): Promise<void> {
+async function refuseServedPool(folders: Folders, definition: PoolDefinition, staysOpen: boolean): Promise<void> {
   const status = await daemonStatus(folders, definition);
   if (status === undefined) return;
   const { daemon_pid: pid, mountpoint, work } = status;
+  // Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes by itself.
+  if (pid !== null && staysOpen && work === SERVED_BACKUP) return stopDaemon(folders, definition, pid);
   if (pid !== null && work !== null)
     throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
       hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
@@ -75,20 +78,18 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition): P
     });
 }
 
-/** Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes by itself. */
-async function endServedBackup(folders: Folders, definition: PoolDefinition): Promise<void> {
+/** A failure means that the daemon is already closing. The locks on the disks cover that time. */
+async function stopDaemon(folders: Folders, definition: PoolDefinition, pid: number): Promise<void> {
   const client = await reachDaemon(folders, definition);
-  if (client === undefined) return;
   try {
-    const { work, daemon_pid: pid } = await requestStatus(client);
-    if (work !== 'backup serve' || pid === null) return;
+    // Another daemon may have taken its place.
+    if (client === undefined || (await requestStatus(client)).daemon_pid !== pid) return;
     await client.request({ verb: 'stop', lazy: false });
     await waitForExit(pid);
   } catch (error) {
-    // The daemon is already closing. The caller's own checks deal with that.
     crashOnBug(error);
   } finally {
-    client.close();
+    client?.close();
   }
 }
 
@@ -103,14 +104,15 @@ export async function openWhenFree<T>(
   staysOpen: boolean,
   open: () => Promise<T>,
 ): Promise<T> {
-  for (const endMs = systemClock.monotonicMs() + OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_POLL_MS)) {
-    if (staysOpen) await endServedBackup(folders, definition);
-    await refuseServedPool(folders, definition);
+  for (const startMs = systemClock.monotonicMs(); ; await systemClock.sleep(OWNER_POLL_MS)) {
+    await refuseServedPool(folders, definition, staysOpen);
     try {
       await refuseWaitingMount(definition);
       return await open();
     } catch (error) {
-      if (!isErrno(error, 'EBUSY') || systemClock.monotonicMs() > endMs) throw error;
+      if (!isErrno(error, 'EBUSY')) throw error;
+      const yields = staysOpen && asOperatingError(error).message.includes(`(ostraka ${SERVED_BACKUP} `);
+      if (systemClock.monotonicMs() - startMs > (yields ? SERVED_BACKUP_LIMIT_MS : OWNER_LIMIT_MS)) throw error;
     }
   }
 }

@@ -1,10 +1,11 @@
 /** Kills each process of a backup over ssh, while the data travels and while the receiver publishes it, and cuts the receiver's power. */
+import { spawn } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import type { RunResult } from '../../../src/pool/backups/results.js';
-import { sleep, until, type TestPool } from '../../support/pool.js';
+import { sleep, until, mainProgram, TestPool } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 import { describeTree, randomFile } from '../../support/tree.js';
 import { copiesOf, COPY, isApplying, Pair, processesOf, reaches, skip, writeMany } from './rig.js';
@@ -23,11 +24,6 @@ function victimsOf({ source, other, sshd }: Pair): Record<string, () => Promise<
   return {
     'the daemon of the source': crash(source),
     'the daemon of the receiver': crash(other),
-    'the daemon of the receiver, which a new session opens before it is mounted': async () => {
-      await other.kill9();
-      await until('the session has opened the pool', async () => (await other.status()).work === 'backup serve', 60_000);
-      await other.mount();
-    },
     'the command': killAll(source.root, /backup run/),
     ssh: killAll(sshd.folder, /^\/usr\/bin\/ssh /),
     'backup serve': () => sshd.killSessions(),
@@ -87,6 +83,18 @@ async function whileSending(t: Test, pair: Pair, strike: () => Promise<unknown>,
   t.ok(resumed && sent < FILE_BYTES - 4 * MiB, `the next run sends only ${sent} bytes`);
   await pair.hasCopy(t);
 }
+
+void t.test('a session that has opened a closed pool does not keep it from being mounted', async (t) => {
+  const pool = await TestPool.create(t, { disks: 3 });
+  const session = spawn(process.execPath, [mainProgram, 'backup', 'serve', pool.name], {
+    env: pool.env,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+  t.teardown(() => void session.kill('SIGKILL'));
+  await until('the session has opened the pool', async () => (await pool.status()).work === 'backup serve', 100_000);
+  await pool.mount();
+  t.match(await pool.status(), { state: 'mounted' });
+});
 
 void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
   const pair = await Pair.create(t, 'ssh', { other: { loopBytes: 512 * MiB } });

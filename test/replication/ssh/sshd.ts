@@ -43,7 +43,9 @@ async function withSshdUser(folder: string): Promise<string[]> {
   const users = await readFile('/etc/passwd', 'utf8');
   if (/^sshd:/m.test(users)) return [];
   await writeFile(join(folder, 'passwd'), `${users}sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin\n`);
-  return ['unshare', '--mount', '--propagation', 'slave', 'sh', '-c', 'mount --bind "$0" /etc/passwd && exec "$@"', join(folder, 'passwd')];
+  // Copies of the tests' mounts would keep their pools and loop devices busy.
+  const detach = `findmnt -rno TARGET | grep -F ${shellWord(`${tmpdir()}/`)} | sort -r | xargs -r -n 1 umount -c -l`;
+  return ['unshare', '--mount', 'sh', '-c', `${detach}; mount --bind "$0" /etc/passwd && exec "$@"`, join(folder, 'passwd')];
 }
 
 export class TestSshd {
@@ -74,7 +76,12 @@ export class TestSshd {
       ...[`UserKnownHostsFile ${at('known_hosts')}`, 'GlobalKnownHostsFile /dev/null', 'UpdateHostKeys no'],
     );
     await write(at('client', 'ssh'), '#!/bin/sh', `exec /usr/bin/ssh -F ${shellWord(at('ssh_config'))} "$@"`);
-    await write(at('server', 'ostraka'), '#!/bin/sh', `exec ${shellWord(process.execPath)} ${shellWord(mainProgram)} "$@"`);
+    // A session must see the disks as the test has mounted them.
+    await write(
+      at('server', 'ostraka'),
+      '#!/bin/sh',
+      `exec nsenter --mount --target ${process.pid} ${shellWord(process.execPath)} ${shellWord(mainProgram)} "$@"`,
+    );
     const variables = Object.entries(receiver).flatMap(([name, value]) => (/^OSTRAKA_\w+_DIR$/.test(name) ? [`${name}=${value}`] : []));
     await write(
       at('sshd_config'),
