@@ -11,6 +11,7 @@ import { Mutex } from '../base/async/mutex.js';
 import { integer, uuid } from '../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { POOL_DISKS_MAX } from '../base/limits.js';
+import { type Code, formatCode } from '../base/values/code.js';
 import { openNativeDirectory, type NativeDirectory } from '../disk/device/native-disk.js';
 import { isStoreAddress } from '../disk/identity/disk-opener.js';
 import type { Membership } from '../disk/identity/membership.js';
@@ -217,9 +218,10 @@ export function following(definition: PoolDefinition, membership: Membership): P
   return { ...definition, members };
 }
 
-/** Updates the members in a pool's definition file. */
-export async function followMembership(folders: Folders, name: string, membership: Membership): Promise<void> {
-  await changeDefinition(folders, name, (definition) => following(definition, membership));
+/** Updates the members in a pool's definition file, and the code that the status of the closed pool shows. */
+export async function followMembership(folders: Folders, name: string, membership: Membership, standard?: Code): Promise<void> {
+  const code = standard && { code: formatCode(standard) };
+  await changeDefinition(folders, name, (definition) => ({ ...following(definition, membership), ...code }));
 }
 
 /** Stores how the pool serves S3. Undefined disables it. */

@@ -120,7 +120,7 @@ export class Daemon {
         if (this.#handedOver === undefined) this.#session.mount?.forget(ino);
       },
       ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#session.openState(recovered) }),
-      membershipChanged: (membership) => warnUnlessWritten(log, followMembership(folders, definition.name, membership)),
+      membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
     };
     const open = (): Promise<Pool> => openPool({ ...options, firstSettings: newPoolSettings, caches: ownCaches() });
     const staysOpen = mountpoint !== undefined || this.#served;

@@ -64,6 +64,8 @@ export interface DiskSet {
   onChange(listener: DiskChange): void;
   /** Set while some stored data lacks redundancy. Read-only disks then stay in use, because they may hold its remaining shards. */
   endangered: boolean;
+  /** The parity of the weakest storage class. */
+  parityMin?: number;
   /** A member that is about to be removed. It gets no new shards, even if the other disks are too few. */
   leaving: DiskNumber | undefined;
   /**

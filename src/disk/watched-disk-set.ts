@@ -55,6 +55,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   #newerSeen: Membership | undefined;
   readonly #changing = new Mutex();
   endangered = false;
+  parityMin = Infinity;
   leaving: DiskNumber | undefined;
 
   /** Use `openWatchedDiskSet`. */
@@ -211,7 +212,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     const there = this.members().filter((each) => each !== watch && takesWrites(each));
     const voters = members.filter(({ voter }) => voter).length;
     const missing = data.length - there.filter(({ member }) => member.role === 'data' && member.state !== 'failed').length;
-    return there.filter(({ member }) => member.voter).length <= voters / 2 || missing >= m;
+    return there.filter(({ member }) => member.voter).length <= voters / 2 || missing >= Math.min(m, this.parityMin);
   }
 
   /** Brings read-only disks online while they are needed, and takes them offline when enough other disks are writable. */

@@ -144,14 +144,15 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
   const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
-  const loans = new PoolLoans({ ...rewriting, changes, log, checkWritable, readOnly: options.readOnly });
+  const classes = new PoolClasses({ ...rewriting, changes: objects.changes, stopped });
+  const loans = new PoolLoans({ ...rewriting, changes, classes, log, checkWritable, readOnly: options.readOnly });
   return {
     objects,
     outbox,
     snapshots,
     replicas: new PoolReplicas({ ...restoring, snapshots, oldState, windows, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
-    classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
+    classes,
     dedup: new PoolDedup({ ...rewriting, windows }),
     loans,
     rangeParts: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },

@@ -3,6 +3,7 @@
  * differ between them. Partition 0 comes last, and a partition that needs no change is skipped, so a command that failed can be repeated.
  */
 import type { AnyRequest } from '../admin/api/operation.js';
+import type { DiskAnswer } from '../admin/disks/operations.js';
 import type { ControlClient } from '../admin/socket/control-client.js';
 import { OperatingError } from '../base/errors.js';
 import { checkNodesKnow } from '../cluster/registry/node-features.js';
@@ -36,7 +37,7 @@ function findStore(stores: readonly DiskReport[], text: string): DiskReport {
   );
 }
 
-/** Resolves with the answer of partition 0. */
+/** Resolves with the answer of partition 0. A store is `gone` only if it has left all partitions. */
 export async function changeStores(request: AnyRequest, view: WatchedCluster, ask: AskLeader): Promise<unknown> {
   const { partitions } = view;
   if (typeof request.directory === 'string' && !isStoreAddress(request.directory)) throw notAStore(request.directory);
@@ -53,17 +54,19 @@ export async function changeStores(request: AnyRequest, view: WatchedCluster, as
         ...(added !== undefined && { directory: partitionAddress(added, partition, partitions) }),
       }),
     );
+  const answers: unknown[] = [];
   for (const partition of partitionsOf({ partitions }).slice(1)) {
     const stores = await storesOf(ask, partition);
     const at = (address: string): DiskReport[] => stores.filter(({ path }) => storesOverlap(path, address));
     // A store that was replaced in place shares its address with its successor, which has a higher number.
     const [disk] = old === undefined ? [] : at(siblingAddress(old.path, partition));
     const isAdded = added !== undefined && at(added).some((each) => each !== disk);
-    if (!isAdded && (old === undefined || disk !== undefined)) await apply(partition, disk);
+    if (!isAdded && (old === undefined || disk !== undefined)) answers.push(await apply(partition, disk));
   }
   // A new partition gets the stores of partition 0, and would miss this change.
   await view.refresh();
   if (view.partitions > partitions || view.isTaken(partitions))
     throw new OperatingError('EBUSY', 'a partition is being added', { hint: 'Run the command again when that has finished.' });
-  return apply(0, old);
+  const answer = (await apply(0, old)) as DiskAnswer;
+  return { ...answer, gone: [answer, ...(answers as DiskAnswer[])].every(({ gone }) => gone) };
 }

@@ -16,6 +16,7 @@ import { changeDefinition, type PoolDefinition } from '../config/pool-definition
 import { adoptSharedPath } from '../config/shared-files.js';
 import { NativeStripeIo } from '../disk/device/native-stripe.js';
 import type { StripeIo } from '../disk/device/stripe.js';
+import type { DiskSet } from '../disk/disk-set.js';
 import type { DiskOpener } from '../disk/identity/disk-opener.js';
 import type { OptionalFeature } from '../disk/identity/features.js';
 import { MixedStripeIo } from '../disk/object/mixed-stripe.js';
@@ -34,6 +35,7 @@ import { openQuorumLog } from '../quorum/open.js';
 import { threadedCodec, type ChunkCodec } from '../storage/codec/chunk-codec.js';
 import { createStorage } from '../storage/create-storage.js';
 import { JOURNAL_BYTES } from './limits.js';
+import { membersSharingDevices } from './members/inspect.js';
 import { PlannedOutages } from './members/planned-outages.js';
 import { machineShareFile, machineSharePath, type ShareFile } from './secrets/share-files.js';
 
@@ -75,6 +77,8 @@ export interface PoolEnvironment {
   openJournal(): Promise<Journal>;
   /** Creates an empty directory for an extra witness. Undefined if there is no place for one. */
   readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
+  /** See `MembershipChangerOptions`. Simulated disks share no device. */
+  readonly sharedDevices?: (diskSet: DiskSet) => Promise<number[][]>;
   /** Frees the journal's memory. Call it after the journal is closed and all its entries are on the disks. */
   removeJournal(): Promise<void>;
   /** Changes the pool's definition on this machine. A simulated pool has no such file. */
@@ -142,6 +146,7 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
       await refuseDestroyed(folders, definition);
       return PlannedOutages.load(folders, definition);
     },
+    sharedDevices: (diskSet) => membersSharingDevices(diskSet, folders.state),
     async makeWitness(number) {
       // An earlier pool of this name may have left one with this number.
       const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;

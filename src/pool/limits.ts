@@ -37,6 +37,8 @@ export const RENEWAL_POLL_MS = 5000;
 /** Blobs are kept for an index backup for this long, or until they take this share of the free space. A new backup then releases them. */
 export const KEPT_BLOBS_MS = 3_600_000;
 export const KEPT_FREE_SHARE = 0.25;
+/** If the index has disks of its own, the blobs wait for the daily backup instead. */
+export const KEPT_BLOBS_PLACED_MS = 25 * 3_600_000;
 
 /** After such a backup, the next waits for this long, and for this multiple of its duration. Only a write that needs the space does not. */
 export const RENEWAL_PAUSE_MS = 30_000;

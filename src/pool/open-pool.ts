@@ -15,6 +15,7 @@ import { makeBlobId, type DiskNumber } from '../base/data/ids.js';
 import type { Location } from '../base/data/location.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
+import type { Code } from '../base/values/code.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { Membership } from '../disk/identity/membership.js';
 import { clearMark } from '../disk/identity/unfinished.js';
@@ -83,8 +84,8 @@ export interface PoolOptions {
   readonly onCut?: QuorumOptions['onCut'];
   /** Open the pool even if its index is being restored. Only recovery sets this. */
   readonly restoring?: boolean;
-  /** Called with the membership when the pool opens, and after each change. */
-  readonly membershipChanged?: (membership: Membership) => Promise<void>;
+  /** Called with the membership and the code of STANDARD when the pool opens, and after each change. */
+  readonly membershipChanged?: (membership: Membership, standard: Code) => Promise<void>;
 }
 
 /**
@@ -188,15 +189,9 @@ class PoolOpener {
     this.#closing.push(() => markCleanStop(wiring.services, index, lastStop, log));
     this.#closing.push(() => namespace.close());
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
-    const backups = new BackupJobs({
-      index,
-      diskSet,
-      clock,
-      log,
-      settings: inForce,
-      kept: namespace.kept,
-      cipher: cipherFor('export', this.#options.environment),
-    });
+    contents.follow(namespace.metadataStore.locations, jobs);
+    const cipher = cipherFor('export', environment);
+    const backups = new BackupJobs({ index, diskSet, clock, log, settings: inForce, kept: namespace.kept, cipher });
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
@@ -249,6 +244,8 @@ class PoolOpener {
       log,
       makeWitness,
       classes: namespace.classes,
+      index,
+      sharedDevices: async () => environment.sharedDevices?.(diskSet) ?? [],
       // Sync first, so that the index lists every shard that the disk received before it stopped taking new ones.
       namesDisk: async (disk) => {
         await namespace.syncAll();
@@ -260,7 +257,7 @@ class PoolOpener {
           diskSet.members().some(({ member, disk: there }) => member.number === other && member.state !== 'failed' && there !== undefined);
         return blobsThatNeed(index, clock, disk, usable);
       },
-      changed: (membership) => membershipChanged?.(membership) ?? Promise.resolve(),
+      changed: (membership) => membershipChanged?.(membership, namespace.classes.defined.get()) ?? Promise.resolve(),
       leaving: async (disk) => sealing?.shares.release(disk),
       left: (disk) => offlineDisks.returned(disk),
     });

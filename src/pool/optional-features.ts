@@ -10,7 +10,7 @@ import type { OptionalFeature } from '../disk/identity/features.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../disk/identity/superblock-file.js';
 import type { IndexStore } from '../index/api/index-store.js';
 import { encodeSetting, featureKey, featuresOf } from '../index/schema/pool-rows.js';
-import { votersOf } from '../quorum/change-membership.js';
+import { votersNeeded } from '../quorum/change-membership.js';
 
 export class OptionalFeatures {
   readonly #diskSet: DiskSet;
@@ -36,7 +36,7 @@ export class OptionalFeatures {
   async require(features: readonly OptionalFeature[]): Promise<void> {
     if (features.length === 0) return;
     const { voters, failure } = await this.#addToAll(features);
-    if (voters < votersOf(this.#diskSet.membership).acknowledgements)
+    if (voters < votersNeeded(this.#diskSet.membership))
       throw failure ?? new OperatingError('EROFS', `too few voters are online to record that the pool uses ${features.join(' and ')}`);
   }
 

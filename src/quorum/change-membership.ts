@@ -8,10 +8,11 @@
  */
 import { OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/data/ids.js';
+import type { Code } from '../base/values/code.js';
 import type { Disk } from '../disk/device/disk.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { Member, Membership } from '../disk/identity/membership.js';
-import { acknowledgementsFor } from './api/acknowledgements.js';
+import { acknowledgementsFor, majorityOf } from './api/acknowledgements.js';
 import type { QuorumLog, VoterChange } from './api/quorum-log.js';
 import { highestEpoch } from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';
@@ -27,20 +28,27 @@ export function votersOf({ members, m }: Membership): VoterChange {
   return { voters, acknowledgements: acknowledgementsFor(voters.length, m) };
 }
 
+/** Returns how many voters must be online for the pool to be writable. */
+export function votersNeeded(membership: Membership): number {
+  return majorityOf(votersOf(membership).voters.length);
+}
+
 /**
  * Replaces the pool's members. The new voters may differ from the current ones by at most one. A failed change may be retried, also after a
  * restart.
+ * @param code a stronger code, under which more voters may have to sync each entry
  * @throws OperatingError EROFS without a majority; EIO if the new voter could not be brought up to date; or the error from a new member's
  *   directory.
  */
-export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[]): Promise<void> {
+export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[], code?: Code): Promise<void> {
   if (!log.writable)
     throw new OperatingError('EROFS', "the pool's members cannot be changed while it is read-only", { hint: log.readOnlyReason });
   if (log.external !== undefined) await log.external.prepareMembers(members);
   const before = disks.membership;
-  const next: Membership = { ...before, epoch: log.epoch, members };
+  const next: Membership = { ...before, ...code, epoch: log.epoch, members };
   const joining = votersOf(next).voters.filter((number) => !votersOf(before).voters.includes(number));
-  const same = joining.length === 0 && votersOf(next).voters.length === votersOf(before).voters.length;
+  const sameCount = votersOf(next).acknowledgements === votersOf(before).acknowledgements;
+  const same = sameCount && joining.length === 0 && votersOf(next).voters.length === votersOf(before).voters.length;
   // An earlier change may have failed halfway, so first make sure that a majority of the current voters has every entry.
   if (!same) await log.changeVoters(votersOf(before));
   for (const number of joining) await log.addLearner(number, diskOf(disks, number));

@@ -91,7 +91,7 @@ export class Operator {
   askClasses(seed: number): string | undefined {
     const { pool, working } = this.#world.process ?? {};
     if (pool === undefined || working === undefined) return undefined;
-    const request = chooseClassRequest(pool, working.rows(), seededRandom(seed));
+    const request = chooseClassRequest(pool, working.rows(), seededRandom(seed), this.#world.shape.code.m);
     this.#ask(`class ${request.verb}`, async () => {
       await ask(pool, request);
     });

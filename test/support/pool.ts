@@ -26,6 +26,7 @@ export interface StatusDisk {
 /** The fields of `ostraka status --json` that tests rely on. */
 export interface Status {
   readonly work: string | null;
+  readonly disks_may_fail?: number;
   readonly health: string;
   readonly pool: string;
   readonly state: string;

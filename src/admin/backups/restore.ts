@@ -42,7 +42,7 @@ export const restoreOperations = [
           const [members, { classes }] = [membersOf(host.pool, 'storage classes cannot be changed'), host.pool.namespace];
           await members.exclusively(async () => {
             checkDefinition(classes.defined, wanted, members.membership.members);
-            await classes.define(wanted);
+            await members.defineClass(wanted);
           });
         },
         addTarget: (target, json, settings) => host.targets.add(target, parseAccess(json), settings, false),

@@ -8,11 +8,12 @@ import { COMPRESSION_LEVEL_MAX } from '../../base/values/compression.js';
 import { movesToClass } from '../../namespace/api/lifecycle.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { classDescriptionSchema } from '../../monitoring/api/class-report.js';
-import { describeClass, indexSurvives } from '../../monitoring/status/class-status.js';
+import { describeClass } from '../../monitoring/status/class-status.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { STANDARD_CLASS } from '../../namespace/api/object-store.js';
 import { queuedConversion } from '../../namespace/transactions/class-watch.js';
 import { checkDefinition, parseGroup } from '../../pool/members/class-disks.js';
+import { indexSpread } from '../../pool/members/survival.js';
 import type { Pool } from '../../pool/pool.js';
 import { memberNamed, membersOf } from '../api/members.js';
 import { type Parsed, operation, nothing, never } from '../api/operation.js';
@@ -78,9 +79,9 @@ async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise
     const changesSetting =
       name === STANDARD_CLASS && (request.compression ?? pool.settings.compressionLevel) !== pool.settings.compressionLevel;
     if (changesSetting) await pool.changeSettings({ compressionLevel });
-    return { row: await classes.define(definition, changesSetting), created: old === undefined };
+    return { row: await members.defineClass(definition, changesSetting), created: old === undefined };
   });
-  const index = indexSurvives(members.membership);
+  const index = indexSpread(members.membership).spare;
   const warnings = [
     ...(row.m === 0 ? [`the class ${name} has no parity, so the loss of one disk loses its data.`] : []),
     ...(row.m > index
@@ -184,7 +185,11 @@ export const classOperations = [
     audit: { when: never },
     async run({ pool }) {
       membersOf(pool, WHAT);
-      await pool.namespace.classes.search();
+      const { classes } = pool.namespace;
+      // A pool without classes has weaker blobs if it has borrowed them, or has gone back to an index from before a conversion.
+      const counted = classes.defined.areUsed ? undefined : await pool.contents.current({ waits: true });
+      if (counted?.codes.some(({ m }) => m < classes.defined.get().m) === true) await classes.recordStandard();
+      await classes.search();
       return {};
     },
   }),

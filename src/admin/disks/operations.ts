@@ -124,6 +124,23 @@ export const diskOperations = [
     },
   }),
   operation({
+    name: 'index-place',
+    summary: 'Move the voters to a group of disks',
+    access: 'token',
+    changes: true,
+    request: { group: about('A group of disks, or an empty text for all disks.', text) },
+    answer: v.object({ group: v.nullable(text), voters: texts }),
+    audit: { fields: ['group'] },
+    async run(host, request) {
+      const [{ pool }, name] = [host, parseGroup(request.group)];
+      if (pool.log.external !== undefined) throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
+      const members = await prepare(host);
+      await members.placeIndex(name);
+      const voters = members.membership.members.filter(({ voter }) => voter);
+      return { group: name || null, voters: voters.map((member) => answer(pool, member).disk.path) };
+    },
+  }),
+  operation({
     name: 'offline',
     summary: 'Take a disk offline for planned work, and close its files',
     access: 'console',

@@ -12,7 +12,7 @@ import { diskReportSchema } from '../../monitoring/api/status-report.js';
 import { usesDisk } from '../../pool/members/class-disks.js';
 import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
 import type { Pool } from '../../pool/pool.js';
-import { votersOf } from '../../quorum/change-membership.js';
+import { votersNeeded } from '../../quorum/change-membership.js';
 import type { Host } from '../api/host.js';
 import { memberNamed, probeDisksNow, membersOf } from '../api/members.js';
 
@@ -123,10 +123,10 @@ function refuseNeededForWrites(pool: Pool, number: number): void {
     });
   for (const { title = 'the pool', k, left } of classesOn(pool, number))
     if (left < k) throw needed(number, `${title} needs ${plural(k, 'disk')} to read and write, and ${left} would be left`);
-  const { acknowledgements } = votersOf(membership);
+  const majority = votersNeeded(membership);
   const voters = pool.log.voters().filter((each) => each.number !== number && (each.state === 'online' || each.state === 'damaged')).length;
-  if (voter && voters < acknowledgements)
-    throw needed(number, `a change needs ${plural(acknowledgements, 'up-to-date voter')}, and ${voters} would be left`);
+  if (voter && voters < majority)
+    throw needed(number, `a change needs ${plural(majority, 'up-to-date voter')}, and ${voters} would be left`);
 }
 
 async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {

@@ -17,13 +17,18 @@ function survivalText({ survives, survives_now: now }: Survival): string {
 }
 
 /** Returns the lines about the index and the conversion. The only class of a pool gets a line too, instead of a table. */
-export function classFields({ classes, index, awaiting_conversion: awaiting }: StatusReport): Labelled {
+export function classFields({ classes, index, survival, awaiting_conversion: awaiting }: StatusReport): Labelled {
   if (!classes || !index || !awaiting) return {};
   const [only, other] = classes;
   const data = only === undefined || other !== undefined ? '' : `data: ${survivalText(only)}; `;
   const amount = `${formatBytes(awaiting.bytes)} in ${plural(awaiting.files, 'file')}`;
   return {
-    survives: `${data}index: ${survivalText(index)}`,
+    survives: present(
+      `${survival?.known === false ? 'data: not known yet; ' : data}index: ${survivalText(index)}`,
+      typeof survival?.zones_may_fail === 'number' && `zones: ${survival.zones_may_fail}`,
+      survival?.on_one_device === true && 'devices: none',
+    ).join('; '),
+    'index on': survival?.index_group !== undefined && `the group "${survival.index_group}"`,
     'to convert': awaiting.complete ? awaiting.files > 0 && amount : `at least ${amount}`,
   };
 }

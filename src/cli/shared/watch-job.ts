@@ -11,6 +11,7 @@ import { parseRate, formatBytes } from '../../base/values/size.js';
 import { type JobRun, isActive, type Job } from '../../durability/jobs/progress.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import type { ConvertResult } from '../../durability/repair/convert.js';
+import type { DrainResult } from '../../durability/repair/drain.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
@@ -32,7 +33,7 @@ const POLL_MS = 500;
 interface Results {
   scrub: FullScrubResult;
   heal: HealResult;
-  drain: unknown;
+  drain: DrainResult;
   rebalance: RebalanceResult;
   convert: ConvertResult;
   dedup: DedupResult;

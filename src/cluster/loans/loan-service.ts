@@ -36,6 +36,7 @@ export async function serveLoans({ pool, leadership, stores, peers, socketOf, lo
     origins: (blobs) => service.origins(blobs).finally(confirm),
     update: (request) => service.update(request).finally(confirm),
     lost: (borrower) => service.lost(borrower).finally(confirm),
+    lacking: (borrower) => service.lacking(borrower).finally(confirm),
     examine: (request) => service.examine(request).finally(confirm),
     prove: (blob) => service.prove(blob).finally(confirm),
     // The count is only an estimate.

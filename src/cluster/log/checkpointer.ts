@@ -123,11 +123,10 @@ export class Checkpointer {
     return failed?.failure ?? this.#stores.incomplete ?? this.#compactor.trouble;
   }
 
-  get spareCopies(): number {
+  get holders(): Member[][] {
     const { runs, trimmed } = this.#checkpoint;
     // Until the log is first trimmed, etcd has the whole index.
-    const copies = trimmed === null ? [] : runs.map((run) => this.#stores.holders(run).length);
-    return Math.min(this.#options.disks.membership.m + 1, ...copies) - 1;
+    return trimmed === null ? [] : runs.map((run) => this.#stores.holders(run));
   }
 
   start(): void {

@@ -99,8 +99,8 @@ class EtcdLog implements QuorumLog, ExternalLog {
     return this.#checkpointer.trouble;
   }
 
-  get spareCopies(): number {
-    return this.#checkpointer.spareCopies;
+  get checkpointHolders(): Member[][] {
+    return this.#checkpointer.holders;
   }
 
   get #refusal(): OperatingError | undefined {

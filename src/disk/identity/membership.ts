@@ -35,7 +35,7 @@ export interface Membership {
   readonly version: number;
   readonly poolId: Uuid;
   readonly poolName: string;
-  /** With `m`, the erasure code of new blobs. */
+  /** With `m`, the code of the strongest class that the pool has had. `m` is also the parity of the index. */
   readonly k: number;
   readonly m: number;
   /** The highest disk number ever assigned. */

@@ -9,7 +9,7 @@
  * The job needs no cursor, because the queue is in the index. The daemon's job runner runs it.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
@@ -19,6 +19,9 @@ import { CONVERT_IDLE_PASSES_MAX, CONVERT_SHARE, PACE_SLEEP_MS } from '../limits
 export interface ConvertOptions {
   readonly namespace: Pick<PoolNamespace, 'classes' | 'activity' | 'metadataStore'>;
   readonly clock: Clock;
+  readonly rebalance: Pick<JobKind, 'run'>;
+  /** Writes an index backup, and releases the old blobs that were kept for the previous one (I14). */
+  readonly releaseOld: () => Promise<unknown>;
 }
 
 /** The result of a conversion. The field names appear in `--json`. */
@@ -75,12 +78,18 @@ export class Convert implements JobKind {
       await context.save(undefined);
       await pause(blobBytes);
     };
-    for (let idle = 0, obstacles: string[] = []; ;) {
+    for (let idle = 0, hasWeakBlobs = false, obstacles: string[] = []; ;) {
       await this.#awaitWalks(context);
       await metadataStore.index.durable();
       const { files, bytes } = await classes.awaiting();
       result.left = files;
       if (classes.isWalking) continue;
+      // Until they are released, the old blobs count as the weakest of the pool.
+      if (files === 0 && hasWeakBlobs) {
+        hasWeakBlobs = false;
+        await this.#options.releaseOld();
+        continue;
+      }
       if (files === 0) return result;
       const why = obstacles.join('; ') || 'the data keeps changing';
       if (idle >= CONVERT_IDLE_PASSES_MAX) throw new JobUnfinished(`${plural(files, 'file')} cannot be converted now: ${why}`, result);
@@ -88,9 +97,20 @@ export class Convert implements JobKind {
       sinceMs = clock.monotonicMs();
       const pass = await classes.converter.pass({ pause, stored });
       result.files += pass.files;
+      hasWeakBlobs ||= pass.metWeakBlob;
       obstacles = [...pass.obstacles];
+      // The old blobs may have freed their space on fewer disks than a new one needs.
+      if (pass.lackedRoom && (pass.blobs > 0 || idle === 0)) await this.#evenOut(context);
       idle = pass.blobs + pass.files > 0 ? 0 : idle + 1;
     }
+  }
+
+  async #evenOut(context: JobContext): Promise<void> {
+    context.progress.message = 'moving data to make room on the fullest disks';
+    await this.#options.rebalance.run(context).catch((thrown: unknown) => {
+      // The next pass reports the lack of room.
+      if (!(thrown instanceof OperatingError)) throw thrown;
+    });
   }
 
   /** @throws OperatingError if a change of class cannot be applied */

@@ -16,12 +16,13 @@ import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeEndangered, decodeLocationRow, encodeEndangered } from '../../index/schema/blob-rows.js';
+import { decodeEndangered, decodeLocationRow, encodeEndangered, borrowedRange, decodeLoan } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { isCompressed } from '../../storage/codec/layout.js';
 import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { SURVEY_ROWS } from '../limits.js';
+import type { CodeTally } from './code-tally.js';
 
 /** The part of the disk set that a survey needs. */
 export type Disks = Pick<DiskSet, 'members'>;
@@ -235,18 +236,7 @@ export interface BlobTotals {
   compressedBlobs: number;
 }
 
-/** The blobs of one class that have the same code. */
-export interface CodeContent {
-  readonly storageClass: number;
-  readonly m: number;
-  /** Their size before redundancy. */
-  bytes: number;
-  /** The disks that hold their shards. */
-  readonly disks: Set<DiskNumber>;
-}
-
 export interface Measured {
-  readonly codes: readonly CodeContent[];
   readonly totals: BlobTotals;
   readonly contents: ReadonlyMap<DiskNumber, DiskContent>;
   /** Blob rows that cannot be decoded. Their shards may be on any disk. */
@@ -256,27 +246,27 @@ export interface Measured {
 /**
  * Adds up the shards on each disk from the rows of all blobs.
  * @param step called between pages; it may throw to end the pass
+ * @param codes gets every blob too
  */
-export async function measureDisks(index: IndexStore, clock: Yielding, step: () => Promise<void> | void): Promise<Measured> {
+export async function measureDisks(
+  index: IndexStore,
+  clock: Yielding,
+  step: () => Promise<void> | void,
+  codes?: CodeTally,
+): Promise<Measured> {
   const contents = new Map<DiskNumber, DiskContent>();
   const totals: BlobTotals = { contentBytes: 0, storedBytes: 0, compressedBlobs: 0 };
-  const codes = new Map<string, CodeContent>();
   let damagedRows = 0;
   for await (const { blobs, damagedRows: damaged } of surveyBlobs(index, clock)) {
     damagedRows += damaged;
-    for (const { location } of blobs) {
+    for (const { location, bad } of blobs) {
       totals.contentBytes += contentBytesOf(location);
       totals.storedBytes += location.bytes;
       if (isCompressed(location)) totals.compressedBlobs++;
       const bytes = recordBytesOf(location.bytes, location.k);
-      const { storageClass = 0, k, m } = location;
-      const name = `${storageClass}:${k}+${m}`;
-      const code = codes.get(name) ?? { storageClass, m, bytes: 0, disks: new Set() };
-      codes.set(name, code);
-      code.bytes += location.bytes;
+      if (codes !== undefined) codes.add(location, bad).bytes += location.bytes;
       for (const { disk } of location.shards) {
         if (disk === 0) continue;
-        code.disks.add(disk);
         const content = contents.get(disk) ?? { shards: 0, bytes: 0 };
         content.shards++;
         content.bytes += bytes;
@@ -285,5 +275,16 @@ export async function measureDisks(index: IndexStore, clock: Yielding, step: () 
     }
     await step();
   }
-  return { contents, totals, codes: [...codes.values()], damagedRows };
+  return { contents, totals, damagedRows };
+}
+
+/** Adds the blobs that other partitions store for this one, as they were last seen. */
+export async function tallyBorrowed(index: IndexStore, clock: Yielding, step: () => void, codes: CodeTally): Promise<void> {
+  for await (const rows of pages(index, borrowedRange('used', SURVEY_ROWS), clock)) {
+    for (const { hint, storageClass } of rows.flatMap(({ value }) => attempt(() => decodeLoan(value)) ?? [])) {
+      const location = attempt(() => decodeLocation(hint));
+      if (location !== undefined) codes.add({ ...location, storageClass }, [], true);
+    }
+    step();
+  }
 }

@@ -95,6 +95,9 @@ export const lastSearch = (index: Pick<IndexStore, 'get'>): Promise<LastSearch |
 /** This marker holds the results of a partition's passes over all blobs and stores, as JSON (pool/jobs/last-passes.ts). */
 export const lastPassesKey = (): Buffer => settingKey('.last-passes');
 
+/** This marker names the group of disks that `ostraka index place` has chosen for the voters, as JSON. */
+export const indexGroupKey = (): Buffer => settingKey('.index-group');
+
 /** This marker exists once the index may have rows of an optional feature. */
 export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${feature}`);
 

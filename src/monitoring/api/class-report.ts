@@ -10,12 +10,24 @@ export const classDescriptionSchema = v.object({
 });
 export type ClassDescription = Infer<typeof classDescriptionSchema>;
 
-/** How many disks can be lost without losing data. */
+/** How many disks can be lost without losing data. Disks that share a device count as one. */
 export const survivalSchema = v.object({
   survives: about('With all disks online and all shards intact.', count),
   survives_now: about('In addition to what is missing now.', count),
 });
 export type Survival = Infer<typeof survivalSchema>;
+
+export const survivalDetailsSchema = v.object({
+  known: about(
+    'False before the first count of the blobs, or while a partition that stores some does not answer. All figures are then 0.',
+    flag,
+  ),
+  counting: about('The blobs are being counted, and the figures may rise afterwards.', flag),
+  zones_may_fail: about('How many more zones can fail without loss of data, or null if no disk has a zone.', v.nullable(count)),
+  on_one_device: about('All disks are on one device. The figures then count directories, and none covers the loss of that device.', flag),
+  index_group: about('The group of disks that was chosen for the voters.', v.optional(text)),
+});
+export type SurvivalDetails = Infer<typeof survivalDetailsSchema>;
 
 /** A class survives no more than the index, and no more than its weakest blob. */
 export const classReportSchema = v.object({

@@ -12,7 +12,7 @@ import { backupReportSchema, replicaReportSchema } from '../../pool/backups/back
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { type PlannedOutages, TAKEN_OFFLINE } from '../../pool/members/planned-outages.js';
 import { targetReportSchema } from '../../pool/targets/target-report.js';
-import { classReportSchema, survivalSchema, awaitingReportSchema } from './class-report.js';
+import { classReportSchema, survivalSchema, awaitingReportSchema, survivalDetailsSchema } from './class-report.js';
 import { compressionReportSchema } from './compression-report.js';
 import { frontEndReportSchema } from './front-end-report.js';
 import { quotasStatusSchema } from './quota-report.js';
@@ -42,6 +42,7 @@ export const problemCodeSchema = v.picklist([
   'no-quorum',
   'voter',
   'too-few-disks',
+  'too-little-parity',
   'disks-missing',
   'disk-offline',
   'disk-failed',
@@ -242,10 +243,11 @@ export const statusReportSchema = v.object({
   problems: about('Why the pool is not healthy, the worst problem first.', v.array(healthProblemSchema)),
   /** It is the least that any storage class, the index and any endangered blob survives now. */
   disks_may_fail: about('How many more disks can fail without loss of data. It is absent while the pool is closed.', v.optional(count)),
+  survival: v.optional(survivalDetailsSchema),
   unusable_bytes: about('The space on the disks that no class can fill. Null if that is unknown.', v.nullish(count)),
   warnings: about("Risks in the pool's layout, such as disks that share a device. They do not affect its health.", texts),
   messages: about('The messages of `problems`, followed by notes that do not affect health.', texts),
-  code: about('K+M of the class STANDARD or, while the pool is closed, the code with which it was created.', text),
+  code: about('K+M of the class STANDARD. For a closed pool, it is the code that this machine saw last.', text),
   encrypted: v.optional(flag),
   /** The index was restored and is not accepted yet, so no older data is freed. Only an open pool reports it. */
   recovery_undecided: v.optional(flag),

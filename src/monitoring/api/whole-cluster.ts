@@ -28,6 +28,7 @@ export const clusterStatusSchema = v.object({
       health: poolHealthSchema,
       error: about('Why the partition gave no answer. Its health is then `unknown`, and its figures are null.', v.nullable(text)),
       problems: about('The worst few. The status of the partition has all.', v.array(healthProblemSchema)),
+      disks_may_fail: about('How many more stores can fail without loss of data.', v.nullish(count)),
       used_bytes: v.nullable(count),
       dedup_saved_bytes: about('It is also null if the partition was never deduplicated.', v.nullable(count)),
       objects: v.nullable(count),

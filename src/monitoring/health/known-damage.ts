@@ -8,10 +8,10 @@ import type { JobRun } from '../../durability/jobs/progress.js';
 import { locationIn } from '../../durability/survey/rows.js';
 import { endangeredRows } from '../../durability/survey/survey.js';
 import { blobKey } from '../../index/schema/tables.js';
+import { lostBorrowed } from '../../namespace/content/known-losses.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { CheckResult } from '../../pool/jobs/check-job.js';
 import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
-import { lostBorrowed } from '../../namespace/loans/losses.js';
 
 export interface DamagedBlobs {
   readonly endangered: number;

@@ -59,7 +59,7 @@ export interface ClassFacts extends Partial<Pick<OpenPoolFacts, 'freeBytes' | 'w
   readonly code: Pick<Membership, 'k' | 'm'>;
   /** Returns true if new blobs may use the disk. */
   readonly uses: (disk: number) => boolean;
-  /** The parity, and the unavailable disks, of the blobs that have the least redundancy left. */
+  /** The parity, and the unavailable shards, of the blobs that have the least redundancy left. */
   readonly weakest: { readonly m: number; readonly lost: number };
 }
 
@@ -67,6 +67,10 @@ export interface HealthFacts {
   readonly code: Pick<Membership, 'k' | 'm'>;
   /** In a pool with storage classes, these count instead of the code. They are unknown while the pool is closed. */
   readonly classes?: readonly ClassFacts[] | 'unknown' | undefined;
+  /** That of STANDARD, in an open pool. */
+  readonly weakest?: ClassFacts['weakest'] | undefined;
+  /** Describes the data that has less parity than its class, and the index if it has less than a class. */
+  readonly shortfalls?: readonly string[];
   readonly disks: readonly DiskFacts[];
   readonly voters: readonly Pick<VoterReport, 'path' | 'state' | 'reason'>[];
   /** The number of voters that must store a change. */
@@ -90,6 +94,7 @@ export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems
     ...(facts.classes === undefined ? codeProblems(facts) : classProblems(facts, facts.classes)),
     ...diskProblems(facts),
     ...voterProblems(facts),
+    ...(facts.shortfalls ?? []).map((message) => problem('too-little-parity', 'degraded', message)),
     ...spaceProblems(facts),
     ...(facts.open === undefined ? [] : dataProblems(facts.open)),
   ];
@@ -147,13 +152,15 @@ function* classProblems({ disks }: HealthFacts, classes: readonly ClassFacts[] |
   }
 }
 
-function* codeProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
+function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
   const unavailable = disks.filter(isLost);
   const offline = unavailable.length;
+  // Borrowed blobs may have a weaker code.
+  const parity = Math.min(m, weakest?.m ?? m);
   // Reconnecting does not bring back a disk that was taken offline or declared failed.
   const planned = unavailable.some(({ report }) => report.taken_offline === true || report.state === 'failed');
-  const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
-  if (offline > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
+  const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${parity}`;
+  if (offline > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
   // The problem of each disk gives its remedy.
   else if (planned) yield problem('disks-missing', 'degraded', tally);
   else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);

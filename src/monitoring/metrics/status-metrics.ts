@@ -17,6 +17,7 @@ const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
   'no-quorum': 0,
   voter: 0,
   'too-few-disks': 0,
+  'too-little-parity': 0,
   'disks-missing': 0,
   'disk-offline': 0,
   'disk-failed': 0,
@@ -46,6 +47,8 @@ function addRedundancy(scrape: Scrape, status: StatusReport): void {
   scrape.gauge('problems', 'The number of problems with each code.', problems);
   scrape.gauge('read_only', 'Whether the pool refuses changes.', status.state === 'read-only');
   scrape.gauge('disks_may_fail', 'How many more disks can fail without loss of data.', status.disks_may_fail);
+  scrape.gauge('zones_may_fail', 'How many more zones can fail without loss of data.', status.survival?.zones_may_fail);
+  scrape.gauge('on_one_device', 'Whether all disks are on one device.', status.survival?.on_one_device);
   scrape.gauge('endangered_blobs', 'The blobs that have missing or damaged shards.', status.endangered_blobs);
   scrape.gauge('voters', 'The disks that hold a copy of the index.', status.voters.length);
   scrape.gauge('voters_online', 'The voters that are up to date.', status.voters.filter(({ state }) => state === 'online').length);

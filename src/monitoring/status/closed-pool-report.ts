@@ -12,7 +12,7 @@ import { indexRisks } from '../../pool/members/index-risks.js';
 import { inspectDisks, newestMembership, type Inspected } from '../../pool/members/inspect.js';
 import { PlannedOutages, takenOffline } from '../../pool/members/planned-outages.js';
 import { findForeignDisks } from '../../pool/pool-disks.js';
-import { votersOf } from '../../quorum/change-membership.js';
+import { votersNeeded } from '../../quorum/change-membership.js';
 import { s3Report, consoleReport } from '../api/server-report.js';
 import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport, withOutage } from '../api/status-report.js';
 import { readEventState } from '../events/event-store.js';
@@ -54,7 +54,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     classes: found.some(({ superblock }) => superblock.features?.includes('classes')) ? 'unknown' : undefined,
     disks: examined,
     voters,
-    votersNeeded: membership === undefined ? 0 : votersOf(membership).acknowledgements,
+    votersNeeded: membership === undefined ? 0 : votersNeeded(membership),
     stateFolder: state && { ...state, path: folders.state },
     deadMount,
     destroyed: await isBeingDestroyed(folders, known),

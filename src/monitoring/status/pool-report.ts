@@ -15,12 +15,12 @@ import type { CopiesReport, CopiesReporter } from '../../pool/backups/backup-rep
 import type { CountedContents } from '../../pool/jobs/disk-contents.js';
 import { activePeriods } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
-import { sharedDeviceWarnings, type PlacedDisk } from '../../pool/members/devices.js';
+import { sharedDeviceWarnings, type PlacedDisk, sharingDevices } from '../../pool/members/devices.js';
 import { indexRisks } from '../../pool/members/index-risks.js';
 import type { Pool } from '../../pool/pool.js';
 import { shareRisks } from '../../pool/secrets/share-risks.js';
 import type { TargetReport } from '../../pool/targets/target-report.js';
-import { votersOf } from '../../quorum/change-membership.js';
+import { votersNeeded } from '../../quorum/change-membership.js';
 import { compressionReport } from '../api/compression-report.js';
 import { backupWarnings, overdueText } from '../api/copies-text.js';
 import type { FrontEndReport } from '../api/front-end-report.js';
@@ -39,8 +39,9 @@ import {
 import { targetNotes } from '../api/targets-text.js';
 import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
-import { deriveHealth, type DiskFacts, type OpenPoolFacts } from '../health/verdict.js';
+import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost } from '../health/verdict.js';
 import { reportClasses } from './class-status.js';
+import type { Evidence } from './pool-survival.js';
 import { reportQuotas } from './quota-usage.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 import { restoreNotes } from './restore-notes.js';
@@ -94,16 +95,16 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied)).map((each) => withOutage(each, pool.outages));
   const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
   const voters = voterReports(pool);
-  const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
+  const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged });
   const { copies, troubles } = await copiesAndTroubles(options);
   // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
   const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
   const { health, problems } = deriveHealth({
     code: membership,
-    classes: classes.facts,
+    ...classes.facts,
     disks: examined,
     voters,
-    votersNeeded: votersOf(membership).acknowledgements,
+    votersNeeded: votersNeeded(membership),
     stateFolder: state,
     deadMount: undefined,
     open: {
@@ -131,7 +132,6 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     state: running === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : running,
     health,
     problems,
-    disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
     ...withUnusableSpace(warnings, examined, membership, pool.namespace.classes.defined),
     messages: [...problems.map(({ message }) => message), ...copyNotes(copies, options.name), ...targetNotes(options.targets), ...remarks],
     code: formatCode(pool.namespace.classes.defined.get()),
@@ -263,6 +263,17 @@ async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
   );
 }
 
+/** The file system on which each disk of a pool was last seen. One that does not answer is still on its device. */
+const fileSystems = new WeakMap<Pool, Map<DiskNumber, string>>();
+
+async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pick<Evidence, 'lost' | 'shared'>> {
+  const known = fileSystems.get(pool) ?? new Map<DiskNumber, string>();
+  fileSystems.set(pool, known);
+  for (const { report, fileSystem } of disks) if (fileSystem !== undefined) known.set(report.number, fileSystem);
+  const placed = disks.map((disk) => ({ ...disk, number: disk.report.number, fileSystem: known.get(disk.report.number) }));
+  return { lost: placed.filter(isLost).map(({ number }) => number), shared: await sharingDevices(placed) };
+}
+
 function unavailableDisks(members: readonly SetMember[]): ReadonlySet<DiskNumber> {
   return new Set(members.filter(({ disk, member }) => disk === undefined || member.state === 'failed').map(({ member }) => member.number));
 }
@@ -373,9 +384,13 @@ async function mayKeepUnknown(index: Pool['index']): Promise<boolean> {
 }
 
 function drainMessages(pool: Pool, emptied: ReadonlySet<DiskNumber>): string[] {
+  const empty =
+    pool.log.external === undefined
+      ? 'is empty: remove it with "ostraka disk remove"'
+      : 'holds no data of this partition. "ostraka disk drain --watch" waits for all partitions';
   return drainingDisks(pool).map((number) =>
     emptied.has(number)
-      ? `Disk ${number} is empty: remove it with "ostraka disk remove".`
+      ? `Disk ${number} ${empty}.`
       : `Disk ${number} is being drained${pool.jobs.isActive('drain') ? '' : ', but no drain is running. Resume it with "ostraka disk drain"'}.`,
   );
 }

@@ -74,6 +74,8 @@ export interface LoanService {
   read(range: { readonly blob: BlobId; readonly offset: number; readonly bytes: number }): Promise<LentData>;
   /** Returns the blobs of a borrower that the lender knows to be lost. */
   lost(borrower: number): Promise<BlobId[]>;
+  /** Returns the most shards that a blob of a borrower is known to lack. */
+  lacking(borrower: number): Promise<number>;
   /** Returns those of the blobs that are lost. Without a depth, only the index is read. */
   examine(request: { readonly blobs: readonly BlobId[]; readonly depth: 'headers' | 'frames' | undefined }): Promise<BlobId[]>;
   /** Decides whether data may be given up. @throws OperatingError EBUSY if it may still come back */

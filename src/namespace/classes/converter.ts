@@ -36,6 +36,10 @@ export interface PassResult {
   files: number;
   leftFiles: number;
   blobs: number;
+  /** A blob had less parity than its own class has now. */
+  metWeakBlob: boolean;
+  /** A class had no room for a blob. */
+  lackedRoom: boolean;
   /** Why some data could not be converted. */
   readonly obstacles: Set<string>;
 }
@@ -67,7 +71,7 @@ export class Converter {
 }
 
 class Pass {
-  readonly result: PassResult = { files: 0, leftFiles: 0, blobs: 0, obstacles: new Set() };
+  readonly result: PassResult = { files: 0, leftFiles: 0, blobs: 0, metWeakBlob: false, lackedRoom: false, obstacles: new Set() };
   readonly raced = new Set<BlobId>();
   readonly #rewriter: BlobRewriter;
   /** The classes that can take no blob now. */
@@ -157,6 +161,7 @@ class Pass {
     const users = await unchangedUsers(metadataStore, found, this.control.pause);
     const location = await locationOf(metadataStore, blob);
     if (location === undefined) return;
+    this.result.metWeakBlob ||= location.m < metadataStore.classes.get(location.storageClass).m;
     // An extent that is left behind would no longer share its data with the others, so the next pass searches once more.
     const isComplete = users.length >= Math.min(await referencesTo(metadataStore, blob), CONVERT_EXTENTS_MAX);
     if (!isComplete && this.raced.size < CONVERT_EXTENTS_MAX) {
@@ -214,6 +219,7 @@ class Pass {
       .then(() => this.#rewriter.rewrite(sources, storageClass))
       .catch((error: unknown) => {
         this.#blocked.add(storageClass);
+        this.result.lackedRoom ||= asOperatingError(error).code === 'ENOSPC';
         this.result.obstacles.add(`class "${this.options.metadataStore.classes.nameOf(storageClass)}": ${asOperatingError(error).message}`);
       });
     if (rewritten === undefined) return;

@@ -81,6 +81,16 @@ export class PoolClasses {
     return row;
   }
 
+  /** Gives STANDARD a row with its present definition, unless it has one. */
+  async recordStandard(): Promise<void> {
+    if (this.defined.hasStandardRow) return this.#options.metadataStore.index.durable();
+    await this.#change(async (change) => {
+      const row = this.defined.get();
+      change.put(classKey(0), encodeClass(row));
+      change.onCommit(() => this.defined.set(0, row));
+    });
+  }
+
   /**
    * Removes a class that nothing uses. The search reads all inodes and blobs.
    * @throws OperatingError ENOENT, EINVAL, EBUSY, EROFS

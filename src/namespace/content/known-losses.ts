@@ -5,11 +5,10 @@ import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { borrowedKey, decodeEndangered, decodeLocationRow } from '../../index/schema/blob-rows.js';
+import { borrowedKey, decodeEndangered, decodeLocationRow, borrowedRange, parseLoanKey, usedKey } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
-import { LOST_BLOBS_MAX } from '../limits.js';
-import { lostBorrowed } from '../loans/losses.js';
+import { LOST_BLOBS_MAX, LOST_LOANS_MAX } from '../limits.js';
 
 const PAGE_ROWS = 256;
 
@@ -18,6 +17,16 @@ export async function isKnownLost(index: Pick<IndexStore, 'get'>, location: Loca
   if (location.loan !== undefined) return (await index.get(borrowedKey('lost', location.blob))) !== undefined;
   const row = await index.get(endangeredKey(location.blob));
   return location.inconsistent === true || (row !== undefined && (attempt(() => decodeEndangered(row))?.length ?? 0) > location.m);
+}
+
+/** Returns the local ids of the borrowed blobs that are in use and marked as lost, at most about LOST_LOANS_MAX. */
+export async function lostBorrowed(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<Clock, 'yield'>): Promise<BlobId[]> {
+  const lost: BlobId[] = [];
+  for await (const rows of pages(index, borrowedRange('lost', PAGE_ROWS), clock)) {
+    for (const [, local] of rows.map(({ key }) => parseLoanKey(key))) if ((await index.get(usedKey(local))) !== undefined) lost.push(local);
+    if (lost.length >= LOST_LOANS_MAX) break;
+  }
+  return lost;
 }
 
 export async function knownLostBlobs(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<Clock, 'yield'>): Promise<Set<BlobId>> {

@@ -6,7 +6,9 @@
  *     ▲────────borrowed again─────────┘
  */
 import { Mutex } from '../../base/async/mutex.js';
+import { attempt } from '../../base/data/bytes.js';
 import { FIRST_BORROWED, makeBlobId, type BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { pages } from '../../index/kv/pages.js';
 import {
@@ -23,11 +25,14 @@ import {
 import { isUndecided } from '../../index/schema/pool-rows.js';
 import { stagedBlobKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
+import { decodeLocation } from '../../storage/format/location-codec.js';
 import type { BlobOrigin, Claim, LoanRequest, Statement } from '../api/loans.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { borrowedRow } from '../transactions/locations.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { readable, requireLoans, type Link, type LoanParts } from './parts.js';
+
+const lastSeen = ({ hint }: Claim): Location | undefined => attempt(() => decodeLocation(hint));
 
 export class Borrower {
   /** Requests to one lender are made one at a time, so that their serial numbers follow the order of the rows' changes. */
@@ -57,6 +62,9 @@ export class Borrower {
   /** Borrows at most LOAN_STEP_BLOBS blobs, and stages them for a write-back. Returns their local ids, by the lender's. */
   async borrow(lender: number, origins: readonly BlobOrigin[], writeBackId: number): Promise<Map<BlobId, BlobId>> {
     await requireLoans(this.parts);
+    const { m } = this.parts.metadataStore.classes.get();
+    // Only a partition that uses classes converts data.
+    if (origins.some((origin) => (lastSeen(origin)?.m ?? m) < m)) await this.parts.classes.recordStandard();
     return this.#locked(lender, async () => {
       const { value } = await this.parts.metadataStore.change(async (change) => {
         const local = new Map<BlobId, BlobId>();
@@ -84,7 +92,9 @@ export class Borrower {
       );
       if (known === undefined) change.put(idKey, encodeNumber(local));
       else change.delete(unusedKey(local));
+      const seen = lastSeen(origin);
       change.onCommit(() => locations.changed(local));
+      if (seen !== undefined) change.onCommit(() => locations.onPlaced?.({ ...seen, storageClass }, true));
     } else if ((await change.get(stagedKey)) === undefined) change.addReferences(local, 1);
     change.put(stagedKey, encodeNumber(0));
     return local;

@@ -1,13 +1,12 @@
 /** Only a lender can tell that a blob is lost, and only its borrowers know the files. They ask it, and mark such blobs in their own index. */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import { OperatingError } from '../../base/errors.js';
+import { OperatingError, ignoreFailure } from '../../base/errors.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import {
   borrowedIdKey,
   borrowedKey,
-  borrowedRange,
   decodeEndangered,
   decodeLoan,
   decodeLocationRow,
@@ -19,19 +18,10 @@ import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../
 import { blobEpoch, decodeLocation, missingShards } from '../../storage/format/location-codec.js';
 import type { LoanService, Loss } from '../api/loans.js';
 import { borrowersOf } from '../content/kept-blobs.js';
+import { lostBorrowed } from '../content/known-losses.js';
 import { LOAN_STEP_BLOBS, LOST_LOANS_MAX } from '../limits.js';
 import type { Borrower } from './borrower.js';
 import { forEachPartition, readable, type Link, type LoanParts } from './parts.js';
-
-/** Returns the local ids of the borrowed blobs that are in use and marked as lost, at most about LOST_LOANS_MAX. */
-export async function lostBorrowed(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<LoanParts['clock'], 'yield'>): Promise<BlobId[]> {
-  const lost: BlobId[] = [];
-  for await (const rows of pages(index, borrowedRange('lost', LOAN_STEP_BLOBS), clock)) {
-    for (const [, local] of rows.map(({ key }) => parseLoanKey(key))) if ((await index.get(usedKey(local))) !== undefined) lost.push(local);
-    if (lost.length >= LOST_LOANS_MAX) break;
-  }
-  return lost;
-}
 
 /** Returns the partitions from which an index borrows. */
 async function lendersOf(index: Pick<IndexStore, 'scan'>): Promise<number[]> {
@@ -44,6 +34,8 @@ async function lendersOf(index: Pick<IndexStore, 'scan'>): Promise<number[]> {
 }
 
 export class Losses {
+  #asking: Promise<number | undefined> | undefined;
+
   constructor(
     private readonly parts: LoanParts,
     private readonly link: Link,
@@ -70,6 +62,30 @@ export class Losses {
         for (const { local, blob } of own) if (!lost.has(blob)) change.delete(borrowedKey('lost', local));
       });
     });
+  }
+
+  /** Asks the lenders for the most shards that a borrowed blob lacks. Resolves with undefined if one cannot tell. */
+  lackOfBorrowed(): Promise<number | undefined> {
+    const { link, parts } = this;
+    const ask = async (): Promise<number> => {
+      const lenders = await lendersOf(parts.metadataStore.index);
+      return Math.max(0, ...(await Promise.all(lenders.map(async (lender) => link.call(lender, 'lacking', link.peers.partition)))));
+    };
+    return (this.#asking ??= ask()
+      .catch(ignoreFailure)
+      .finally(() => (this.#asking = undefined)));
+  }
+
+  /** See `LoanService.lacking`. */
+  async lackOfLent(borrower: number): Promise<number> {
+    const { metadataStore, clock } = this.parts;
+    let most = 0;
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock))
+      for (const { key, value } of rows) {
+        const [blob, bad = []] = [readable(this.parts, key, parseBlobKey), readable(this.parts, value, decodeEndangered)];
+        if (blob !== undefined && bad.length > most && (await borrowersOf(metadataStore.index, blob)).includes(borrower)) most = bad.length;
+      }
+    return most;
   }
 
   /** Returns the lent blobs that are known to be lost, by borrower, at most LOST_LOANS_MAX for each. */

@@ -12,6 +12,7 @@ export interface LoanParts {
   readonly storage: Storage;
   readonly pins: Pins;
   readonly changes: { first(feature: 'loans', body: () => Promise<void>): Promise<void> };
+  readonly classes: { recordStandard(): Promise<void> };
   readonly clock: Clock;
   readonly log: Log;
   readonly readOnly: boolean;

@@ -53,6 +53,7 @@ export class PoolLoans implements Loans {
       isUndecided: () => isUndecided(metadataStore.index),
       read: ({ blob, offset, bytes }) => this.#lender.read(blob, offset, bytes),
       lost: async (borrower) => (await this.losses.lent()).get(borrower) ?? [],
+      lacking: (borrower) => this.losses.lackOfLent(borrower),
       examine: (request) => this.losses.examine(request),
       prove: (blob) => this.losses.prove(blob),
       uses: ({ lender, blob }) => uses.here(lender, blob),

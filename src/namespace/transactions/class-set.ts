@@ -52,6 +52,11 @@ export class ClassSet implements ClassNames {
     return this.#rows.size > 0;
   }
 
+  /** Without a row, STANDARD has the code that the membership had when the pool was opened. */
+  get hasStandardRow(): boolean {
+    return this.#rows.has(0);
+  }
+
   /** Returns all classes in the order of their numbers, with STANDARD first. */
   all(): ClassRow[] {
     return [this.get(0), ...[...this.#rows.values()].filter(({ number }) => number > 0).sort((a, b) => a.number - b.number)];
@@ -107,7 +112,9 @@ export class ClassSet implements ClassNames {
   /** Returns true if a blob is stored as the class demands now. */
   matches({ blob, storageClass = 0, k, m, shards, loan }: Location, number: number | undefined): boolean {
     const wanted = this.get(number ?? storageClass);
-    if (loan !== undefined) return storageClass === wanted.number && loan.layout === this.layoutOf(storageClass);
+    // The lender's class of that name may have less parity. A blob whose code is unknown has a k of 0.
+    if (loan !== undefined)
+      return storageClass === wanted.number && (k === 0 || m >= wanted.m) && loan.layout === this.layoutOf(storageClass);
     if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || blob < wanted.firstBlob) return false;
     return wanted.group === '' || shards.every(({ disk }) => disk === 0 || this.#groups.get(disk) === wanted.group);
   }

@@ -52,6 +52,8 @@ export interface OtherPartitions {
 export class Locations {
   /** `PoolLoans` installs this. */
   others: OtherPartitions | undefined;
+  /** Is called when the row of a blob that was written, moved or borrowed has been committed. */
+  onPlaced: ((location: Location, isBorrowed?: boolean) => void) | undefined;
   readonly #index: IndexStore;
   readonly #cache = new LRUCache<BlobId, Location>({ max: LOCATION_CACHE_MAX });
   /** Incremented when a location changes or is removed, so that a read in flight does not cache an outdated row. */
@@ -116,6 +118,7 @@ export class Locations {
   registered(stored: StoredBlob): StoredBlob | undefined {
     const now = this.expected(stored.location.blob);
     this.#pendingBlobs.delete(stored.location.blob);
+    this.onPlaced?.(stored.location);
     return now === undefined || now.location === stored.location ? undefined : now;
   }
 
@@ -202,6 +205,7 @@ export class Locations {
       this.#version++;
       if (known === undefined) this.#cache.delete(blob);
       else this.#cache.set(blob, known);
+      if (known !== undefined) this.onPlaced?.(known);
     });
     return taken ?? pending !== undefined;
   }

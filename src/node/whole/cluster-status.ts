@@ -39,12 +39,13 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
     const lagging = holderReports(registry, partition).flatMap(({ node, state }) => (state === 'behind' && node !== leader ? node : []));
     const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
-      const { health, problems, used_bytes, dedup, objects, snapshots } = await askLeader(peers, partition);
+      const { health, problems, used_bytes, dedup, objects, snapshots, disks_may_fail = null } = await askLeader(peers, partition);
       return {
         ...place,
         health,
         error: null,
         problems: problems.slice(0, PROBLEMS_MAX),
+        disks_may_fail,
         used_bytes,
         dedup_saved_bytes: dedup?.saved_bytes ?? null,
         objects,
@@ -56,6 +57,7 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
         health: 'unknown',
         error: asOperatingError(thrown).message,
         problems: [],
+        disks_may_fail: null,
         used_bytes: null,
         dedup_saved_bytes: null,
         objects: null,

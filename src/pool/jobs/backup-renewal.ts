@@ -12,15 +12,25 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
+import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import type { ExternalLog } from '../../quorum/api/quorum-log.js';
-import { KEPT_BLOBS_MS, KEPT_FREE_SHARE, RENEWAL_PAUSE_FACTOR, RENEWAL_PAUSE_MS, RENEWAL_POLL_MS } from '../limits.js';
+import {
+  KEPT_BLOBS_MS,
+  KEPT_FREE_SHARE,
+  RENEWAL_PAUSE_FACTOR,
+  RENEWAL_PAUSE_MS,
+  RENEWAL_POLL_MS,
+  KEPT_BLOBS_PLACED_MS,
+} from '../limits.js';
+import { indexGroup } from '../members/index-protection.js';
 import type { BackupJobs } from './backup-job.js';
 
 export interface RenewalOptions {
   readonly namespace: Pick<PoolNamespace, 'kept' | 'space'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
+  readonly index: Pick<IndexStore, 'get'>;
   readonly diskSet: DiskSet;
   readonly clock: Clock;
   readonly log: Log;
@@ -38,12 +48,11 @@ export class BackupRenewal {
   #notBeforeMs = -Infinity;
   #releasedStamp = 0;
   /** The membership for which the copies of the newest backup were counted. */
-  #counted: Membership;
+  #counted: Membership | undefined;
 
   constructor(options: RenewalOptions) {
-    const { clock, log, diskSet } = options;
+    const { clock, log } = options;
     this.#options = options;
-    this.#counted = diskSet.membership;
     const round = (): Promise<void> => this.#lock.enqueue(() => this.#round());
     this.#repeater = new Repeater({ clock, log, what: 'the renewal of the index backup', intervalMs: RENEWAL_POLL_MS, round });
   }
@@ -75,17 +84,18 @@ export class BackupRenewal {
     const { namespace, backups, diskSet, clock } = this.#options;
     const nowMs = clock.monotonicMs();
     const { membership } = diskSet;
-    // The disks that are leaving may hold the newest backup.
+    // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
     if (membership !== this.#counted && nowMs >= this.#notBeforeMs) {
-      if (await backups.lacksCopies()) await this.#attempt(true);
-      this.#counted = membership;
+      if (!(await backups.lacksCopies()) || (await this.#attempt(true))) this.#counted = membership;
     }
     if (!(await namespace.kept.any())) {
       this.#dueMs = this.failure = undefined;
       this.#releasedStamp = backups.completeStamp;
       return;
     }
-    this.#dueMs ??= nowMs + KEPT_BLOBS_MS;
+    // A backup goes to disks without a vote, which should stay asleep if the operator has placed the index.
+    const keptMs = (await indexGroup(this.#options.index)) === '' ? KEPT_BLOBS_MS : KEPT_BLOBS_PLACED_MS;
+    this.#dueMs ??= nowMs + keptMs;
     const isDue = nowMs >= this.#dueMs || this.#isUrgent();
     if (isDue && nowMs >= this.#notBeforeMs) await this.#attempt(true);
     else if (backups.completeStamp > this.#releasedStamp && this.failure === undefined) await this.#attempt(false);

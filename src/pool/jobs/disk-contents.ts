@@ -1,14 +1,18 @@
 /**
  * Counts the shards on each disk, for `status` and `disk list`. That takes a pass over all blob rows of the index, so it runs in the
  * background, and only when a caller finds the last count too old. The caller waits a limited time for it. Nothing is written.
+ * The codes and disks of the blobs that were placed since are added to each answer, so an old count never promises too much (I15).
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
-import { measureDisks, type CodeContent, type BlobTotals, type DiskContent, type Disks } from '../../durability/survey/survey.js';
+import { type CodeContent, CodeTally } from '../../durability/survey/code-tally.js';
+import { measureDisks, tallyBorrowed, type BlobTotals, type DiskContent, type Disks } from '../../durability/survey/survey.js';
 import type { IndexStore } from '../../index/api/index-store.js';
+import type { Locations } from '../../namespace/transactions/locations.js';
 import { DISK_CONTENTS_AGE_MS, DISK_CONTENTS_SHARE, DISK_CONTENTS_WAIT_MS } from '../limits.js';
+import type { JobRunner } from './jobs.js';
 
 export interface CountedContents {
   readonly codes: readonly CodeContent[];
@@ -28,6 +32,8 @@ export interface CountedContents {
 class Stopped extends Error {}
 
 export class DiskContents {
+  /** Returns the last runs of the jobs that move blobs. A count from before one of them is repeated soon. */
+  #lastMoves: () => readonly unknown[] = () => [];
   readonly #index: IndexStore;
   readonly #disks: Disks;
   readonly #clock: Clock;
@@ -36,6 +42,12 @@ export class DiskContents {
   #freshUntilMs = -Infinity;
   #counting: Promise<void> | undefined;
   #stopped = false;
+  #countedMoves: readonly unknown[] | undefined;
+  /** Even an outdated count is repeated no sooner, so that counting takes at most half of the time. */
+  #restsUntilMs = -Infinity;
+  readonly #zones = new Map<DiskNumber, string | undefined>();
+  /** The blobs that were placed since the known count began, and since the running one did. */
+  #placed = [this.#newTally()];
 
   constructor(index: IndexStore, disks: Disks, clock: Clock, log: Log) {
     this.#index = index;
@@ -44,19 +56,43 @@ export class DiskContents {
     this.#log = log;
   }
 
+  #newTally(): CodeTally {
+    return new CodeTally((disk) => {
+      if (!this.#zones.has(disk)) this.#zones.set(disk, this.#disks.members().find(({ member }) => member.number === disk)?.member.zone);
+      return this.#zones.get(disk);
+    });
+  }
+
+  /** Call it before anything is written. */
+  follow(locations: Pick<Locations, 'onPlaced'>, jobs: Pick<JobRunner, 'history'>): void {
+    this.#lastMoves = () => ['convert', 'heal', 'drain', 'rebalance'].map((kind) => jobs.history(kind)[0]);
+    locations.onPlaced = (location, isBorrowed) => {
+      for (const tally of this.#placed) tally.add(location, [], isBorrowed);
+    };
+  }
+
+  get isOutdated(): boolean {
+    const counted = (this.#countedMoves ??= this.#lastMoves());
+    return (this.#known === undefined && this.#counting !== undefined) || this.#lastMoves().some((run, at) => run !== counted[at]);
+  }
+
+  get #withPlaced(): CountedContents | undefined {
+    return this.#known && { ...this.#known, codes: [...this.#known.codes, ...(this.#placed[0]?.codes ?? [])] };
+  }
+
   /** Returns the latest complete count, or undefined if there is none yet. Starts a new count if that one is old. */
-  async current(): Promise<CountedContents | undefined> {
-    if (!this.#stopped && this.#clock.monotonicMs() >= this.#freshUntilMs)
+  async current({ waits = false } = {}): Promise<CountedContents | undefined> {
+    if (!this.#stopped && this.#clock.monotonicMs() >= (this.isOutdated ? this.#restsUntilMs : this.#freshUntilMs))
       this.#counting ??= this.#count().finally(() => {
         this.#counting = undefined;
       });
-    if (this.#counting !== undefined) await this.#atMost(this.#counting);
-    return this.#known;
+    if (this.#counting !== undefined) await (waits ? this.#counting : this.#atMost(this.#counting));
+    return this.#withPlaced;
   }
 
   /** The latest count, if it has taken so long that a partition's next leader should not repeat it. */
   get lasting(): CountedContents | undefined {
-    const known = this.#known;
+    const known = this.#withPlaced;
     return known !== undefined && (known.countedAt - known.beganAt) * 1000 >= DISK_CONTENTS_WAIT_MS ? known : undefined;
   }
 
@@ -80,10 +116,16 @@ export class DiskContents {
     const startMs = this.#clock.monotonicMs();
     const beganAt = this.#clock.now().seconds;
     const offlineDisks = new Set(this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])));
+    const [moves, tally] = [this.#lastMoves(), this.#newTally()];
+    const step = (): void => {
+      if (this.#stopped) throw new Stopped();
+    };
+    this.#placed.push(this.#newTally());
     try {
-      const { contents, codes, totals, damagedRows } = await measureDisks(this.#index, this.#clock, () => {
-        if (this.#stopped) throw new Stopped();
-      });
+      const { contents, totals, damagedRows } = await measureDisks(this.#index, this.#clock, step, tally);
+      await tallyBorrowed(this.#index, this.#clock, step, tally);
+      const { codes } = tally;
+      this.#placed.shift();
       this.#known = { disks: contents, codes, totals, damagedRows, offlineDisks, beganAt, countedAt: this.#clock.now().seconds };
     } catch (thrown) {
       if (thrown instanceof Stopped) return;
@@ -91,6 +133,8 @@ export class DiskContents {
       this.#log('warn', `the shards on each disk could not be counted: ${message}`, { code });
     }
     const nowMs = this.#clock.monotonicMs();
+    this.#placed.length = 1;
+    [this.#countedMoves, this.#restsUntilMs] = [moves, 2 * nowMs - startMs];
     this.#freshUntilMs = nowMs + Math.max(DISK_CONTENTS_AGE_MS, (nowMs - startMs) / DISK_CONTENTS_SHARE);
   }
 

@@ -6,7 +6,7 @@
  */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
-import { integer, type Infer } from '../../base/data/schemas.js';
+import { integer, type Infer, flag } from '../../base/data/schemas.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { encodeSetting, jsonSetting, lastPassesKey } from '../../index/schema/pool-rows.js';
@@ -33,13 +33,19 @@ const passesSchema = v.object({
   intactAt: v.optional(count),
   watchedAt: count,
   usage: byDisk(v.object({ bytes: count, listedAt: count })),
-  contents: v.optional(
-    v.object({
-      ...{ damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet },
-      disks: byDisk(v.object({ shards: count, bytes: count })),
-      codes: v.array(v.object({ storageClass: count, m: count, bytes: count, disks: diskSet })),
-      totals: v.object({ contentBytes: count, storedBytes: count, compressedBlobs: count }),
-    }),
+  /** The count of an earlier release lacks fields, and is repeated. */
+  contents: v.fallback(
+    v.optional(
+      v.object({
+        ...{ damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet },
+        disks: byDisk(v.object({ shards: count, bytes: count })),
+        codes: v.array(
+          v.object({ storageClass: count, m: count, lacking: count, isBorrowed: flag, bytes: count, disks: diskSet, zoneShards: count }),
+        ),
+        totals: v.object({ contentBytes: count, storedBytes: count, compressedBlobs: count }),
+      }),
+    ),
+    undefined,
   ),
 });
 

@@ -143,7 +143,7 @@ export class Services {
     this.#drain = new Drain(movers);
     jobs.register(this.#drain);
     jobs.register(new Rebalance(movers));
-    jobs.register(new Convert(options));
+    jobs.register(new Convert({ ...options, rebalance: new Rebalance(movers), releaseOld: () => this.renewal.releaseNow() }));
     // A kept blob may have been all that a drain could not place.
     this.renewal = new BackupRenewal({ ...options, onReleased: () => (this.#drainWanted ||= jobs.status('drain').state === 'failed') });
     const hurry = (): void => this.renewal.hurry();
@@ -396,7 +396,8 @@ export class Services {
    * change of state causes a search and a count.
    */
   async #checkEndangered(): Promise<void> {
-    const { diskSet, index, clock } = this.#options;
+    const { diskSet, index, clock, namespace } = this.#options;
+    diskSet.parityMin = Math.min(...namespace.classes.defined.all().map(({ m }) => m));
     try {
       const nowMs = clock.monotonicMs();
       if ((await index.scan(tableRange(TABLES.endangered, 1))).length > 0) this.#endangeredMs = nowMs;

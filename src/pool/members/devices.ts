@@ -19,17 +19,11 @@ export interface PlacedDisk {
   readonly zone: string | undefined;
 }
 
-/**
- * Returns one warning for each group of disks that share a file system, a physical device or a server. Disks that the operator put
- * into one zone are known to fail together, and need no warning.
- * @param involving limits the warnings to groups that contain this directory
- */
-export async function sharedDeviceWarnings(
-  disks: readonly PlacedDisk[],
-  { involving, sysfs = '/sys' }: { readonly involving?: string; readonly sysfs?: string } = {},
-): Promise<string[]> {
-  const groups = new Map<string, PlacedDisk[]>();
-  const isStore = ({ directory }: PlacedDisk): boolean => directory.startsWith('s3://');
+const isStore = ({ directory }: PlacedDisk): boolean => directory.startsWith('s3://');
+
+/** Returns the disks on each physical device or server. A disk may be on several. */
+async function disksByDevice<T extends PlacedDisk>(disks: readonly T[], sysfs: string): Promise<Map<string, T[]>> {
+  const groups = new Map<string, T[]>();
   // Amazon S3 spreads a bucket over several sites by itself.
   for (const disk of disks.filter(isStore)) {
     const { endpoint } = parseStoreAddress(disk.directory);
@@ -40,9 +34,26 @@ export async function sharedDeviceWarnings(
     const devices = await physicalDevices(fileSystem, sysfs);
     for (const device of devices.length > 0 ? devices : [fileSystem]) groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
   }
+  return groups;
+}
+
+/** Returns the numbers of the disks that fail together, in groups that may overlap. */
+export async function sharingDevices(disks: readonly (PlacedDisk & { readonly number: number })[], sysfs = '/sys'): Promise<number[][]> {
+  return [...(await disksByDevice(disks, sysfs)).values()].map((group) => group.map(({ number }) => number));
+}
+
+/**
+ * Returns one warning for each group of disks that share a file system, a physical device or a server. Disks that the operator put
+ * into one zone are known to fail together, and need no warning.
+ * @param involving limits the warnings to groups that contain this directory
+ */
+export async function sharedDeviceWarnings(
+  disks: readonly PlacedDisk[],
+  { involving, sysfs = '/sys' }: { readonly involving?: string; readonly sysfs?: string } = {},
+): Promise<string[]> {
   // The devices of one RAID array all have the same group.
   const warnings = new Map<string, string>();
-  for (const [device, group] of groups) {
+  for (const [device, group] of await disksByDevice(disks, sysfs)) {
     const [first, ...others] = group;
     if (first === undefined || others.length === 0) continue;
     if (first.zone !== undefined && others.every(({ zone }) => zone === first.zone)) continue;

@@ -3,7 +3,7 @@ import { plural } from '../../base/plural.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { mayVote } from './voter-placement.js';
-import { votersOf } from '../../quorum/change-membership.js';
+import { votersNeeded } from '../../quorum/change-membership.js';
 
 /** Returns at most one message, for `init` and `status`. */
 export function indexRisks(membership: Membership): string[] {
@@ -14,6 +14,6 @@ export function indexRisks(membership: Membership): string[] {
   const copies = `Stores hold no vote, so the index has ${voters.length === 1 ? 'only 1 copy' : plural(voters.length, 'copy', 'copies')} (${voters.join(', ')}).`;
   if (voters.length === 1)
     return [`${copies} If it is lost, "ostraka recover" can restore only the last index backup, without the changes made since then.`];
-  const survives = Math.max(0, voters.length - votersOf(membership).acknowledgements);
+  const survives = Math.max(0, voters.length - votersNeeded(membership));
   return [`${copies} Losing ${survives + 1} of them makes the pool read-only.`];
 }

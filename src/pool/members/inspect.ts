@@ -2,12 +2,14 @@
 import { readFile } from 'node:fs/promises';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { Capacity } from '../../disk/device/disk.js';
+import type { DiskSet } from '../../disk/disk-set.js';
 import { isNewer, type Membership } from '../../disk/identity/membership.js';
 import { LOCK_FILE, openNativeDirectory } from '../../disk/device/native-disk.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
 import type { Superblock } from '../../disk/identity/superblock.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { openPlace } from '../../disk/places.js';
+import { sharingDevices } from './devices.js';
 
 export interface Inspected {
   readonly directory: string;
@@ -55,4 +57,13 @@ export async function lockOwner(directory: string, poolId: string): Promise<numb
   } finally {
     await opened?.close();
   }
+}
+
+/** Returns the groups of members that share a device. The number after the last stands for a witness that would be made in `state`. */
+export async function membersSharingDevices(diskSet: DiskSet, state: string): Promise<number[][]> {
+  const members = diskSet.members().map(async ({ member, disk }) => ({ ...member, fileSystem: (await disk?.capacity())?.fileSystem }));
+  const disks = await Promise.all(members);
+  const opened = await openNativeDirectory(state);
+  const { fileSystem } = await opened.capacity().finally(() => opened.close());
+  return sharingDevices([...disks, { number: diskSet.membership.lastNumber + 1, directory: state, zone: undefined, fileSystem }]);
 }

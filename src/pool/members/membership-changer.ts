@@ -18,14 +18,18 @@ import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
+import type { Code } from '../../base/values/code.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import type { ClassRow } from '../../index/schema/class-rows.js';
 import type { PoolClasses } from '../../namespace/classes/pool-classes.js';
 import { changeMembers } from '../../quorum/change-membership.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
 import { disksOfClass, refuseShortage, usesDisk } from './class-disks.js';
-import { nextVoterStep } from './voter-placement.js';
+import { checkPlacement, indexGroup, storeIndexGroup, strongerCode } from './index-protection.js';
+import { nextVoterStep, type Chooses } from './voter-placement.js';
 
 export interface MembershipChangerOptions {
   readonly quorum: QuorumLog;
@@ -33,13 +37,16 @@ export interface MembershipChangerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly classes: Pick<PoolClasses, 'defined' | 'setGroup'>;
+  readonly classes: Pick<PoolClasses, 'defined' | 'setGroup' | 'define' | 'recordStandard'>;
+  readonly index: IndexStore;
   /** Returns whether any blob has a shard on this disk. */
   readonly namesDisk: (disk: DiskNumber) => Promise<boolean>;
   /** Returns the number of blobs that could not be read without this disk. */
   readonly blobsThatNeed: (disk: DiskNumber) => Promise<number>;
   /** Creates an empty directory for a new witness. Undefined if the environment has no place for one. */
   readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
+  /** Returns the groups of members that share a device. The number after the last stands for a new witness. */
+  readonly sharedDevices: () => Promise<number[][]>;
   /** Called with the current membership at the start and after each change. */
   readonly changed: (membership: Membership) => Promise<void>;
   /** Called just before a member leaves the pool. It stays if this fails. */
@@ -151,7 +158,34 @@ export class MembershipChanger {
       if (witness !== undefined) throw new OperatingError('EINVAL', `disk ${witness} is a witness, and only data disks can be in a group`);
       refuseShortage(classes.defined, this.membership.members, { groupOf: this.#groupsWith(disks, group) });
       await classes.setGroup(disks, group);
+      await this.#settleOrRetry();
     });
+  }
+
+  /** Defines a class, and gives the index as much parity. The caller runs `exclusively`, and has checked the definition. */
+  async defineClass(...definition: Parameters<PoolClasses['define']>): Promise<ClassRow> {
+    const row = await this.#options.classes.define(...definition);
+    await this.#options.changed(this.membership);
+    await this.#settleOrRetry();
+    return row;
+  }
+
+  /**
+   * Moves the votes to a group of disks and keeps them there, or with an empty name lets any disk vote.
+   * @throws OperatingError as `checkPlacement` does
+   */
+  placeIndex(group: string): Promise<void> {
+    return this.exclusively(async () => {
+      await this.#settle();
+      const [chooses, shared] = [this.#chooser(group), await this.#options.sharedDevices()];
+      if (chooses !== undefined) checkPlacement(this.membership, { group, chooses, shared, isIn: (number) => this.#canVote(number) });
+      await storeIndexGroup(this.#options.index, group);
+      await this.#settle().finally(() => this.#settleLater(0));
+    });
+  }
+
+  #chooser(group: string): Chooses | undefined {
+    return group === '' ? undefined : (disk) => this.#options.classes.defined.groupOf(disk) === group;
   }
 
   #groupsWith(disks: readonly DiskNumber[], group: string): (disk: DiskNumber) => string {
@@ -269,18 +303,30 @@ export class MembershipChanger {
     await this.#change(this.membership.members.map((member) => (member.number === number ? { ...member, state } : member)));
   }
 
-  async #change(members: readonly Member[]): Promise<void> {
+  async #change(members: readonly Member[], code?: Code): Promise<void> {
     const { quorum, diskSet, changed } = this.#options;
-    await changeMembers({ log: quorum, disks: diskSet }, members);
+    await changeMembers({ log: quorum, disks: diskSet }, members, code);
     await changed(diskSet.membership);
   }
 
-  /** Moves votes to where they belong, and removes the failed disks that have no shards left. */
+  async #raiseParity(): Promise<void> {
+    const { classes, log } = this.#options;
+    const code = strongerCode(this.membership, classes.defined.all());
+    if (code === undefined) return;
+    // STANDARD would otherwise take the new code at the next start.
+    await classes.recordStandard();
+    log('info', `the parity of the index rises to ${code.m}`);
+    await this.#change(this.membership.members, code);
+  }
+
+  /** Raises the index's parity, moves votes to where they belong, and removes the failed disks that have no shards left. */
   async #settle(): Promise<void> {
     const { log } = this.#options;
+    await this.#raiseParity().catch((thrown: unknown) => this.#retryAfter(thrown));
+    const chooses = this.#chooser(await indexGroup(this.#options.index));
     // Each step brings it nearer to 2m + 1 good voters.
     for (let step = 0; step < 2 * POOL_DISKS_MAX && !this.#stopped; step++) {
-      const next = nextVoterStep(this.membership, (number) => this.#canVote(number));
+      const next = nextVoterStep(this.membership, (number) => this.#canVote(number), chooses);
       if (next === undefined) break;
       if ('witness' in next) {
         if (!(await this.#addWitness())) break;
@@ -326,16 +372,23 @@ export class MembershipChanger {
     await this.#settle();
   }
 
+  #settleOrRetry(): Promise<void> {
+    return this.#settle().catch((thrown: unknown) => this.#retryAfter(thrown));
+  }
+
+  #retryAfter(thrown: unknown): void {
+    this.#options.log('warn', `the voters could not be changed yet: ${asOperatingError(thrown).message}`);
+    this.#settleLater(MEMBERS_RETRY_MS);
+  }
+
   #settleLater(delayMs: number): void {
-    const { clock, log, quorum } = this.#options;
+    const { clock, quorum } = this.#options;
     if (this.#stopped || this.#retry !== undefined) return;
     this.#retry = clock.after(delayMs, () => {
       this.#retry = undefined;
-      if (!quorum.writable) return;
-      this.exclusively(() => this.#settle()).catch((thrown: unknown) => {
-        log('warn', `the voters could not be changed yet: ${asOperatingError(thrown).message}`);
-        this.#settleLater(MEMBERS_RETRY_MS);
-      });
+      // The majority may return only after its disks have.
+      if (!quorum.writable) return this.#settleLater(MEMBERS_RETRY_MS);
+      this.exclusively(() => this.#settle()).catch((thrown: unknown) => this.#retryAfter(thrown));
     });
   }
 

@@ -17,7 +17,7 @@ import { listSegments } from '../../storage/operations/segment-list.js';
 import type { PoolEnvironment } from '../environment.js';
 import { following, type PoolDefinition } from '../../config/pool-definition.js';
 import { findOwnPool, openPoolDisks } from '../pool-disks.js';
-import { mayVote, nextVoterStep } from '../members/voter-placement.js';
+import { mayVote, settledVoters } from '../members/voter-placement.js';
 import { makeDisk } from '../../disk/identity/initialise-disks.js';
 
 /** The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs in all. */
@@ -165,11 +165,6 @@ export async function highestEpoch(diskSet: DiskSet): Promise<number> {
 
 /** Takes the votes from the missing members, and gives the available ones as many votes as the code calls for. */
 function withVoters(membership: Membership, present: ReadonlySet<number>): Membership {
-  let members = membership.members.map((member) => ({ ...member, voter: member.voter && present.has(member.number) }));
-  for (;;) {
-    const step = nextVoterStep({ ...membership, members }, (number) => present.has(number));
-    if (step === undefined || 'witness' in step) return { ...membership, members };
-    const [number, voter] = 'add' in step ? [step.add, true] : [step.remove, false];
-    members = members.map((member) => (member.number === number ? { ...member, voter } : member));
-  }
+  const members = membership.members.map((member) => ({ ...member, voter: member.voter && present.has(member.number) }));
+  return settledVoters({ ...membership, members }, (number) => present.has(number));
 }

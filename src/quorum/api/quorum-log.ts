@@ -137,8 +137,8 @@ export interface Journal {
 export interface ExternalLog {
   /** Why the last checkpoint failed or is incomplete. */
   readonly trouble: OperatingError | undefined;
-  /** How many more disks may be lost without the loss of the newest checkpoint. */
-  readonly spareCopies: number;
+  /** The stores that are online and hold a copy, for each part of the checkpoint that the index needs. */
+  readonly checkpointHolders: readonly (readonly Member[])[];
   /** Called before the membership changes. @throws OperatingError if the log cannot work with these members */
   prepareMembers(members: readonly Member[]): Promise<void>;
   /** Rejects if another process has become the leader. */

@@ -1,6 +1,7 @@
 /** The page of the disks and the jobs. `#/disks/ID` also shows the details of one disk. */
 import { useEffect, useState } from 'preact/hooks';
 import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
+import { survivalSentence } from '../../monitoring/api/survival-text.js';
 import { control } from '../api/client.js';
 import { Message } from '../overview/message.js';
 import { Button } from '../ui/button.js';
@@ -18,10 +19,10 @@ import { Jobs } from './jobs.js';
 
 type Open = { readonly kind: 'add' } | { readonly kind: 'replace' | 'remove'; readonly disk: DiskReport };
 
-function summaryOf({ disks, disks_may_fail: mayFail = 0 }: StatusReport): string {
+function summaryOf(status: StatusReport): string {
+  const { disks } = status;
   const present = disks.filter((disk) => disk.present).length;
-  const margin = mayFail === 0 ? 'Another failure may lose data.' : `${mayFail} more may fail without loss of data.`;
-  return `${present} of ${plural(disks.length, 'disk')} ${present === 1 ? 'is' : 'are'} working. ${margin}`;
+  return `${present} of ${plural(disks.length, 'disk')} ${present === 1 ? 'is' : 'are'} working. ${survivalSentence(status)}`;
 }
 
 /**

@@ -23,15 +23,21 @@ function Figure({ name, value, children }: { readonly name: string; readonly val
 
 function Tolerance({ status }: Props) {
   const left = status.disks_may_fail ?? 0;
+  const zones = status.survival?.zones_may_fail ?? undefined;
   const parity = Math.max(left, Number(status.code.split('+')[1] ?? 0));
   return (
-    <Figure name="Redundancy" value={left === 0 ? 'None left' : plural(left, 'more disk')}>
+    <Figure
+      name="Redundancy"
+      value={status.survival?.known === false ? 'Not known yet' : left === 0 ? 'None left' : plural(left, 'more disk')}
+    >
       <div class={`pips tone-${left === 0 ? 'danger none' : left === parity ? 'good' : 'warning'}`}>
         {Array.from({ length: parity }, (_, i) => (
           <span key={i} class={i < left ? 'left' : undefined} />
         ))}
       </div>
       <p class="muted small">{left === 0 ? 'Another failure may lose data' : 'may fail without loss of data'}</p>
+      {zones !== undefined && <p class="muted small">{plural(zones, 'zone')} may fail</p>}
+      {status.survival?.on_one_device === true && <p class="muted small">All disks are on one device, which must not fail</p>}
     </Figure>
   );
 }

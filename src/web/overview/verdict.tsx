@@ -108,6 +108,13 @@ function adviceOf(status: StatusReport): Advice {
       onDisksPage: false,
       isWarning: true,
     };
+  if (status.disks_may_fail === 0 && status.survival?.known === true)
+    return {
+      headline: 'The pool is healthy, but the loss of one disk may lose data.',
+      remedy: `Give each disk a device of its own, and each class parity. "ostraka class list ${status.pool}" shows what each survives.`,
+      onDisksPage: true,
+      isWarning: true,
+    };
   const present = status.disks.filter((disk) => disk.present).length;
   const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
   return { headline: 'The pool is healthy.', remedy: `${disks} working, and there is nothing to do.`, onDisksPage: false };

@@ -8,8 +8,8 @@ import { discardUnknown, finishRestore } from '../../../src/durability/recover/r
 import { freeStranded } from '../../../src/durability/space/orphans.js';
 import type { Row } from '../../../src/index/api/index-store.js';
 import type { LoanPeers } from '../../../src/namespace/api/loans.js';
+import { lostBorrowed } from '../../../src/namespace/content/known-losses.js';
 import { LOAN_STEP_BLOBS } from '../../../src/namespace/limits.js';
-import { lostBorrowed } from '../../../src/namespace/loans/losses.js';
 import { DurabilityRig } from '../../durability/rig.js';
 import { checkRows } from '../check.js';
 import { codeOf, openPool, pattern, ROOT, rowsByTable, writeFile, type Test } from '../fixture.js';

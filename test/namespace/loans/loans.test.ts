@@ -1,5 +1,6 @@
 /** Tests borrowing, reading and returning blobs between partitions. */
 import t from 'tap';
+import { recordEndangered } from '../../../src/durability/survey/survey.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { checkRows } from '../check.js';
 import { codeOf, damageRow, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool, type Test, collect } from '../fixture.js';
@@ -116,6 +117,19 @@ t.test('a move converts nothing, and both sides can convert later', async (t) =>
   await settleLoans(pools);
   await a.namespace.classes.remove('ARCHIVE');
   for (const pool of [a, b]) t.ok(DATA.equals(await readFile(pool, 'f')));
+});
+
+t.test('a move converts data that has less parity than its new class, also in a partition without classes', async (t) => {
+  const pools = await cluster(t);
+  const [a, b] = pools;
+  await a.namespace.classes.define({ ...a.namespace.classes.defined.get(), m: 0 });
+  await convert(a);
+  await shareFile(pools, 0, 1, 'f');
+  t.equal(await b.namespace.loans.losses.lackOfBorrowed(), 0);
+  await recordEndangered(a.index, new Map([...a.storage.blobs.keys()].map((blob) => [blob, [0]])));
+  t.equal(await b.namespace.loans.losses.lackOfBorrowed(), 1, 'the borrower learns of damage');
+  t.match(await convert(b), { leftFiles: 0, blobs: 3 });
+  t.ok(DATA.equals(await readFile(b, 'f')));
 });
 
 t.test('a shared pack is repacked only when all partitions together use little of it', async (t) => {

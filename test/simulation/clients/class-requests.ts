@@ -1,6 +1,6 @@
 /**
  * Chooses the operator's requests about storage classes, and checks their result in a calm period. A class never has less parity than the
- * pool, so every fault that the pool must survive is one that the class must survive.
+ * new pool, so every fault that the pool must survive is one that the class must survive.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
@@ -21,10 +21,15 @@ export const inTable = (rows: Rows, table: number): Row[] =>
   [...rows].flatMap(([key, value]) => (parseInt(key.slice(0, 2), 16) === table ? { key: Buffer.from(key, 'hex'), value } : []));
 
 /** @param rows those of the index */
-export function chooseClassRequest(pool: Pool, rows: Rows, random: Random): ControlRequest<Extract<Verb, `class-${string}`>> {
+export function chooseClassRequest(
+  pool: Pool,
+  rows: Rows,
+  random: Random,
+  parityMin: number,
+): ControlRequest<Extract<Verb, `class-${string}`>> {
   const pick = <T>(some: readonly T[]): T => must(some[random.below(some.length)], 'there are some');
   const { defined } = pool.namespace.classes;
-  const { m: parityMin, members } = pool.diskSet.membership;
+  const { members } = pool.diskSet.membership;
   const data = members.filter(({ role, state }) => role === 'data' && state === 'active').map(({ number }) => number);
   const dice = random.below(12);
   if (dice === 0) return { verb: 'class-remove', name: pick(NAMES) };

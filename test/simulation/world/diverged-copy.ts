@@ -5,6 +5,7 @@ import type { DiskNumber } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import type { PoolEnvironment } from '../../../src/pool/environment.js';
 import { openPool } from '../../../src/pool/open-pool.js';
+import type { Survival } from '../../support/simulated/file.js';
 import { SimulatedMachine } from '../../support/simulated/machine.js';
 import type { SimulatedMedium } from '../../support/simulated/medium.js';
 import { simulatedOpener } from '../../support/simulated/opener.js';
@@ -23,14 +24,14 @@ import type { World } from './world.js';
 const LIMIT_MS = 30 * 60_000;
 const quiet = (): void => undefined;
 
-function copyMachine(world: World, time: VirtualTime, random: Random): SimulatedMachine {
+function copyMachine(world: World, time: VirtualTime, random: Random, survival: Survival): SimulatedMachine {
   const machine = new SimulatedMachine(random, (_operation, run) => void time.after(0.1, run));
   for (const { number, state } of world.membership.members) {
     const directory = world.directory(number);
     const medium = world.machine.mounted(directory);
     if (medium === undefined || medium.gone || state === 'failed') continue;
     const copy = medium.copy();
-    copy.settle(() => () => true, directory);
+    copy.settle(survival, directory);
     machine.mount(directory, copy);
   }
   return machine;
@@ -43,15 +44,16 @@ export function fingerprint(medium: SimulatedMedium): string {
   return hash.digest('hex');
 }
 
-/** Runs `use` on a second machine that has a copy of all disks. */
+/** Runs `use` on a second machine that has a copy of all disks. @param survival chooses the unsynced writes that it has */
 export async function onCopy(
   world: World,
   random: Random,
   use: (environment: PoolEnvironment, machine: SimulatedMachine) => Promise<void>,
+  survival: Survival = () => () => true,
 ): Promise<void> {
   const { membership, mutation } = world;
   const time = new VirtualTime();
-  const machine = copyMachine(world, time, random);
+  const machine = copyMachine(world, time, random, survival);
   const replicas = new SimulatedReplicas();
   for (const [id, state] of world.replicas.states) replicas.states.set(id, state);
   const environment: PoolEnvironment = {
@@ -69,7 +71,8 @@ export async function onCopy(
     layers: {
       createNamespace: (options) => createNamespace({ ...options, index: mutation.copyIndex?.(options.index) ?? options.index }),
       openQuorumLog: (options) => openQuorumLog(mutation.quorumOptions?.(options) ?? options),
-      createStorage: (options) => createStorage({ ...options, segmentBytesMax: 512 * KiB, blobBytesMax: membership.k * SHARD_BYTES_MAX }),
+      createStorage: (options) =>
+        createStorage({ ...options, segmentBytesMax: 512 * KiB, blobBytesMax: world.shape.code.k * SHARD_BYTES_MAX }),
     },
   };
   let ended = false;

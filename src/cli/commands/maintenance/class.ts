@@ -14,11 +14,13 @@ import { ROOT_INO } from '../../../index/schema/inode-row.js';
 import type { ClassDescription } from '../../../monitoring/api/class-report.js';
 import { jobReport } from '../../../monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { printClassTable, classFields } from '../reports.js';
 import { lastRunText, refuseFailed, requestJob, watchJob, RATE, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+import { printSurvival } from './after-watch.js';
 
 /** How often to poll while the daemon applies a class to a tree. */
 const POLL_MS = 100;
@@ -47,17 +49,17 @@ stays unchanged, and the data of the class is converted.
 
 Redefining STANDARD moves a pool that has grown to a wider code. Its compression
 is the pool's setting "compression"; given here, it also applies to the existing
-data.
+data. The index gains as much parity as the strongest class has.
 
 If the pool is not mounted, the command opens it and waits for the conversion.`,
     examples: ['photos ARCHIVE --code 6+3 --disks hdd', 'photos STANDARD --code 8+2 --watch'],
-  }).action(({ output, pool, open }, { class: name, code, compression, disks, watch }) =>
+  }).action(({ context, output, pool, open }, { class: name, code, compression, disks, watch }) =>
     open(async (client, { unmounted }) => {
       const change = await client.request({ verb: 'class-define', name, code, compression, disks });
       output.warnings(change.warnings);
       output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
       if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
-      const converting = change.converting && !change.created && (await followConversion(output, client, pool, watch ?? unmounted));
+      const converting = change.converting && !change.created && (await followConversion(context, client, pool, watch ?? unmounted));
       output.result({ ...change, converting });
     }),
   ),
@@ -91,7 +93,7 @@ A file keeps its class when it is renamed or linked.`,
     withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
       const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
       output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
-      const converting = found.converting && (await followConversion(output, client, pool, watch ?? unmounted));
+      const converting = found.converting && (await followConversion(context, client, pool, watch ?? unmounted));
       output.result({ path, class: found.class, converting });
     }),
   ),
@@ -132,7 +134,7 @@ again after a day, or with the next change made with "ostraka class".
 
 If the pool is not mounted, the command opens it and waits for the end.`,
     examples: ['photos --watch', 'photos --rate 50M', 'photos --pause'],
-  }).action(async ({ output, pool, remote, open }, given) => {
+  }).action(async ({ context, output, pool, remote, open }, given) => {
     const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter((control) => given[control]);
     if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
     await open(async (client, opened) => {
@@ -144,6 +146,7 @@ If the pool is not mounted, the command opens it and waits for the end.`,
       if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
       const waits = (given.status && given.watch) ?? waitsFor(given, opened);
       await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
+      if (waits) await printSurvival(context, client);
     });
   }),
   remoteCommand('remove|delete', 'remove a storage class that nothing uses', {
@@ -186,7 +189,8 @@ function printConversion(output: Output, { job }: JobOf<'convert'>): void {
  * Follows up a change that has left data to convert. Returns true if that data still waits.
  * @param waits shows the progress until the conversion has ended, unless it is paused
  */
-export async function followConversion(output: Output, client: Client, pool: string, waits: boolean): Promise<boolean> {
+export async function followConversion(context: Context, client: Client, pool: string, waits: boolean): Promise<boolean> {
+  const { output } = context;
   const isPaused = (await requestJob(client, 'convert', 'status')).job.state === 'paused';
   if (isPaused) output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
   else if (!waits) output.line(`Existing data is converted in the background. Watch it with: ostraka class convert ${pool} --watch`);
@@ -194,6 +198,7 @@ export async function followConversion(output: Output, client: Client, pool: str
     const answer = await watchJob(output, client, 'convert');
     refuseFailed(answer);
     printConversion(output, answer);
+    await printSurvival(context, client);
   }
   return isPaused || !waits;
 }

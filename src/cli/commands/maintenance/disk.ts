@@ -1,6 +1,7 @@
 /** `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, groups them, and takes them offline for planned work. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DiskAnswer } from '../../../admin/disks/operations.js';
+import type { Client } from '../../../admin/operations.js';
 import { OperatingError } from '../../../base/errors.js';
 import { readDefinition } from '../../../config/pool-definition.js';
 import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
@@ -23,6 +24,7 @@ import { formatSize, formatLevel, present } from '../../shared/values.js';
 import { requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
+import { finishInOtherPartitions, printSurvival } from './after-watch.js';
 import { followConversion } from './class.js';
 import { removeRebuiltDisks } from './jobs.js';
 
@@ -98,7 +100,7 @@ empty.
 Example:
   ostraka disk drain photos /mnt/b --watch
   ostraka disk remove photos /mnt/b`,
-  }).action(({ output, pool, open }, { disk: which, cancel, watch }) =>
+  }).action(({ context, output, pool, open }, { disk: which, cancel, watch }) =>
     open(async (client, opened) => {
       const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel }));
       const { number, role } = answer.disk;
@@ -107,7 +109,8 @@ Example:
       else if (role === 'witness')
         output.line(`${name} is a witness: it holds no data. Remove it with: ostraka disk remove ${pool} ${number}`);
       else if (waitsFor({ watch }, opened)) {
-        refuseFailed(await watchJob(output, client, 'drain'));
+        await awaitEmpty(context, client, [answer.disk]);
+        await printSurvival(context, client);
         output.line(emptyText(pool, answer.disk));
       } else output.line(`${name} is being drained. Watch it with: ostraka disk drain ${pool} ${number} --watch`);
       output.result(answer);
@@ -134,13 +137,15 @@ has none, which need not be the new one.`,
       if (remote) await requestStatus(client);
       const directory = serverPlace(context, newdir);
       const answer = warned(output, await client.request({ verb: 'disk-replace', disk: old, directory, force, group }));
-      const leaving = (await requestStatus(client)).disks.filter(({ role, state }) => role === 'data' && state === 'draining');
+      const status = await requestStatus(client);
+      const leaving = status.disks.filter(({ role, state }) => role === 'data' && state === 'draining');
       const waits = waitsFor({ watch }, opened);
       if (waits) {
         const healed = await watchJob(output, client, 'heal');
         // Wait for the drain even if heal failed: until it ends, the old disk may hold the only copy of some data.
-        if (leaving.length > 0) refuseFailed(await watchJob(output, client, 'drain'));
+        if (leaving.length > 0) await awaitEmpty(context, client, leaving);
         refuseFailed(healed);
+        await finishInOtherPartitions(context, status, 'heal');
       }
       const removed = waits ? await removeRebuiltDisks(context, client) : [];
       output.result(answer);
@@ -150,6 +155,7 @@ has none, which need not be the new one.`,
         output.line(waits ? emptyText(pool, { number, path }) : wait);
       }
       output.lines(removed);
+      if (waits) await printSurvival(context, client);
       if (leaving.length > 0) return;
       if (waits) output.line('The rebuild is complete, and all blobs are intact.');
       else output.line(`The missing shards are being rebuilt. Watch the progress with: ostraka heal ${pool} --watch`);
@@ -189,13 +195,13 @@ A class without a group uses all disks, whatever their groups. A disk is in at
 most one group, and cannot leave it if a class would have too few disks. Data
 that a disk holds for its former group is converted.`,
     examples: ['photos hdd /mnt/a /mnt/b 5', 'photos none /mnt/b'],
-  }).action(async ({ output, pool, open }, { group, disk: disks, watch }) => {
+  }).action(async ({ context, output, pool, open }, { group, disk: disks, watch }) => {
     parseGroup(group);
     await open(async (client, { unmounted }) => {
       const change = await client.request({ verb: 'class-group', group, disks });
       const which = change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
       output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
-      output.result({ ...change, converting: change.converting && (await followConversion(output, client, pool, watch ?? unmounted)) });
+      output.result({ ...change, converting: change.converting && (await followConversion(context, client, pool, watch ?? unmounted)) });
     });
   }),
   remoteCommand('offline', 'stop using a disk, for planned work on it', {
@@ -235,7 +241,9 @@ Example:
       const answer = await client.request({ verb: 'online', disk: which });
       if (!answer.disk.present || !answer.heals || !waitsFor({ watch }, opened)) return { answer, heal: undefined };
       await requestJob(client, 'heal', 'start');
-      return { answer, heal: (await watchJob(output, client, 'heal')).job };
+      const { job } = await watchJob(output, client, 'heal');
+      await printSurvival(context, client);
+      return { answer, heal: job };
     });
     if (!answer.disk.present)
       throw new OperatingError('ENODEV', `disk ${answer.disk.number} cannot be used yet: ${answer.disk.reason ?? 'it cannot be found'}`, {
@@ -259,6 +267,16 @@ const emptyText = (pool: string, named: Named): string =>
   `${diskText(named)} is empty. Remove it with: ostraka disk remove ${pool} ${named.number}`;
 const serverPlace = (context: Context, text: string): string =>
   isStoreAddress(text) ? (context.remote ? text : resolvePlace(text)) : serverPath(context, text);
+
+/** @throws OperatingError unless a drain has found the disks empty, in every partition of a cluster */
+async function awaitEmpty(context: Context, client: Client, disks: readonly Named[]): Promise<void> {
+  const answer = await watchJob(context.output, client, 'drain');
+  refuseFailed(answer);
+  const inUse = disks.find(({ number }) => answer.job.result?.emptyDisks.includes(number) !== true);
+  if (inUse !== undefined)
+    throw new OperatingError('ECANCELED', `the drain of disk ${inUse.number} has ended before the disk was found empty`);
+  if (disks.some(({ path }) => isStoreAddress(path))) await finishInOtherPartitions(context, await requestStatus(client), 'drain');
+}
 
 function warned<T extends Pick<DiskAnswer, 'warnings'>>(output: Output, answer: T): T {
   output.warnings(answer.warnings);

@@ -1,4 +1,4 @@
-/** `ostraka index`: exports and imports a pool's index, and writes index backups (the verb `snapshot`). */
+/** `ostraka index`: exports, imports and places a pool's index, and writes index backups (the verb `snapshot`). */
 import { open, rm, type FileHandle } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -11,14 +11,16 @@ import { noun, command, remoteCommand, type Session } from '../../shared/command
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
+import { ticking } from '../../shared/progress.js';
 import { requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
 import { recoverFrom } from './recover.js';
 
+const PROGRESS_MS = 500;
 const CHECKPOINT = 'checkpoint:';
 /** The signals that interrupt an export. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-export const index = noun('index', 'export, import or back up the index of a pool', {
+export const index = noun('index', 'export, import, back up or place the index of a pool', {
   examples: ['export photos /backup/photos.ostraka'],
 }).of([
   command('export', 'write a consistent copy of the index to a file or to standard output; the pool may be mounted', {
@@ -71,6 +73,23 @@ backups. An index backup does not preserve old versions of files.`,
     const { name, rows, bytes, disks } = result;
     output.line(`Wrote index backup ${name} (${plural(rows, 'row')}, ${formatBytes(bytes)}) to ${disks.join(', ')}.`);
     output.result({ pool, ...result });
+  }),
+  remoteCommand('place', 'move the voters, which hold the index, to a group of disks', {
+    takes: { ...POOL, '--disks <GROUP>': { about: 'the group (see "ostraka disk group"), or all', required: true } },
+    help: `
+Every change is written to the voters. If they are on SSDs, a write to a class
+on those SSDs lets all other disks sleep. The pool stays in use meanwhile.
+
+An index with a parity of M has 2M + 1 voters. If the group has 2M disks, a
+witness on the system disk takes the last vote. The command refuses a group on
+which the index would survive fewer lost disks or zones.`,
+    examples: ['photos --disks ssd', 'photos --disks all'],
+  }).action(async ({ output, open }, { disks }) => {
+    const tick = (): void => output.progress('index place', { message: 'copying the index to its new voters' });
+    const answer = await open((client) => ticking(PROGRESS_MS, client.request({ verb: 'index-place', group: disks }), tick));
+    output.line(`The index is on ${answer.voters.join(', ')}.`);
+    if (answer.group === null) output.line('From now on, any disk may take a vote.');
+    output.result(answer);
   }),
 ]);
 

@@ -15,11 +15,12 @@ import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
-import { POOL } from '../../shared/parameters.js';
+import { POOL, unless } from '../../shared/parameters.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
 import { RATE, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
+import { finishInOtherPartitions, printSurvival } from './after-watch.js';
 import { printMetadata } from './check.js';
 
 /** The next daemon may have to copy the whole index first. */
@@ -82,6 +83,7 @@ Examples:
       await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch, onAccepted }, async (answer) => {
         printScrub(output, answer, !(await hidesNames(context, pool)));
         output.line();
+        if (waits) await printSurvival(context, client);
         return printHealth(output, await requestHealth(client));
       });
     });
@@ -195,10 +197,14 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
   open((client, opened) => {
     const waits = waitsFor(given, opened);
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
+      const status = waits && job.state === 'done' ? await requestStatus(client).catch(unless('EACCES')) : undefined;
+      // The name of a cluster stands for all its partitions.
+      if (status !== undefined && status.cluster?.name === status.pool) await finishInOtherPartitions(context, status, 'heal');
       if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
       if (job.state === 'cancelled') output.line('The heal was cancelled.');
       // While a heal runs, `result` is that of the previous one.
       if (!isActive(job) && job.result !== null) output.line(countText(job.result));
+      if (waits) await printSurvival(context, client);
       return printHealth(output, await requestHealth(client));
     });
   }),
@@ -249,9 +255,9 @@ While the pool is in use, the rebalance runs 1 % of the time. Heal and drain
 have priority over it. It continues after an unmount or a crash. If the pool is
 not mounted, the command opens it and waits until the rebalance ends.`,
   examples: ['photos --watch', 'photos --rate 50M', 'photos --cancel'],
-}).action(({ output, open }, given) =>
-  open((client, opened) =>
-    controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
+}).action(({ context, output, open }, given) =>
+  open(async (client, opened) => {
+    await controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
       if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
       if (isActive(job) || job.result === null) return;
       const { even, movedBytes, movedShards, levels } = job.result;
@@ -259,6 +265,7 @@ not mounted, the command opens it and waits until the rebalance ends.`,
       output.line(`${state}; ${formatBytes(movedBytes)} in ${plural(movedShards, 'shard was', 'shards were')} moved.`);
       const rows = levels.map(({ disk, before, after }) => [disk, formatLevel(before), formatLevel(after)]);
       output.table(['DISK', 'BEFORE', 'NOW'], rows, [0, 1, 2]);
-    }),
-  ),
+    });
+    if (waitsFor(given, opened)) await printSurvival(context, client);
+  }),
 );

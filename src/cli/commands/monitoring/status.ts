@@ -79,10 +79,10 @@ const clusterStatus = (session: Session): Promise<ClusterStatus> =>
   withCluster(session, (client) => client.request({ verb: 'status-all' }));
 
 function printCluster(output: Output, whole: ClusterStatus): void {
-  const rows = whole.partitions.map(({ pool, leader, health, used_bytes: used, objects, snapshots }) => {
-    return [pool, leader, formatSize(used), objects, snapshots, healthWord(output, health)];
+  const rows = whole.partitions.map(({ pool, leader, health, used_bytes: used, objects, snapshots, disks_may_fail: survives }) => {
+    return [pool, leader, formatSize(used), objects, snapshots, healthWord(output, health), survives];
   });
-  output.table(['PARTITION', 'LEADER', 'USED', 'OBJECTS', 'SNAPSHOTS', 'HEALTH'], rows, [2, 3, 4]);
+  output.table(['PARTITION', 'LEADER', 'USED', 'OBJECTS', 'SNAPSHOTS', 'HEALTH', 'SURVIVES'], rows, [2, 3, 4, 6]);
   output.line();
   const saved = whole.partitions.reduce((sum, each) => sum + (each.dedup_saved_bytes ?? 0), 0);
   if (saved > 0) output.line(`Shared data saves ${formatBytes(saved)}.`);

@@ -1,0 +1,62 @@
+/** What the commands with `--watch` share: they wait for all partitions of a cluster, and end with what the pool now survives (I15). */
+import { requestStatus } from '../../../admin/client/pool-status.js';
+import type { Client } from '../../../admin/operations.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { partitionName } from '../../../cluster/api/partition-name.js';
+import type { StatusReport } from '../../../monitoring/api/status-report.js';
+import { survivalSentence } from '../../../monitoring/api/survival-text.js';
+import type { Context } from '../../shared/context.js';
+import { refuseFailed, requestJob, watchJob } from '../../shared/watch-job.js';
+import { withPool } from '../../shared/with-pool.js';
+
+const POLL_MS = 500;
+/** A count of the largest pools takes minutes. Until it ends, the status errs on the low side. */
+const POLLS_MAX = 240;
+
+function otherPartitions({ cluster, pool }: StatusReport): string[] {
+  const all = cluster && Array.from({ length: cluster.partitions }, (_, number) => partitionName(cluster.name, number));
+  return all?.filter((name) => name !== pool) ?? [];
+}
+
+/**
+ * Runs a job to its end in the other partitions of a cluster, because each has shards in every store.
+ * @throws OperatingError the first failure, once all have ended
+ */
+export async function finishInOtherPartitions(context: Context, status: StatusReport, kind: 'heal' | 'drain'): Promise<void> {
+  let failure: OperatingError | undefined;
+  for (const name of otherPartitions(status))
+    await withPool(context, name, kind, async (client) => {
+      context.output.note(`Waiting for the ${kind} of pool "${name}"…`);
+      // A run that ended before the change proves nothing.
+      await requestJob(client, kind, 'start');
+      refuseFailed(await watchJob(context.output, client, kind));
+    }).catch((thrown: unknown) => {
+      const { code, message, hint } = asOperatingError(thrown);
+      failure ??= new OperatingError(code, `pool "${name}": ${message}`, { hint });
+    });
+  if (failure !== undefined) throw failure;
+}
+
+async function countedStatus({ output }: Context, client: Client): Promise<StatusReport> {
+  let status = await requestStatus(client);
+  for (let polls = 0; polls < POLLS_MAX && status.survival?.counting === true; polls++) {
+    output.progress('count', { message: 'counting where the blobs lie' });
+    await systemClock.sleep(POLL_MS);
+    status = await requestStatus(client);
+  }
+  output.endProgress();
+  return status;
+}
+
+/** In a cluster, it also names each partition that survives less. It prints nothing for a token that may not read the status. */
+export async function printSurvival(context: Context, client: Client): Promise<void> {
+  const { output } = context;
+  const own = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
+  if (own === undefined) return;
+  output.line(survivalSentence(own));
+  for (const pool of otherPartitions(own)) {
+    const other = await withPool(context, pool, 'status', (each) => countedStatus(context, each)).catch(ignoreFailure);
+    if ((other?.disks_may_fail ?? -1) < (own.disks_may_fail ?? 0)) output.line(survivalSentence(other ?? { pool }));
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * Computes how many losses a pool survives. Every such figure comes from `FailureDomains.survived` (I15). It assumes the worst case that
+ * the evidence allows, so a pool may survive more than it says, and never less.
+ */
+import type { DiskNumber } from '../../base/data/ids.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import type { Member, Membership } from '../../disk/identity/membership.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import { zoneLimit } from '../../storage/disks/placement.js';
+
+/** Blobs, or changes of the index, whose shards or copies may lie on any of some disks, with at most one on each. */
+export interface Spread {
+  readonly disks: ReadonlySet<DiskNumber>;
+  /** How many of its shards or copies each can lose. */
+  readonly spare: number;
+  /** The most that each has in one zone. */
+  readonly zoneShards: number;
+}
+
+type Zoned = Pick<Member, 'number' | 'zone'>;
+
+/** Divides the members of a pool into groups that fail together. */
+export class FailureDomains {
+  readonly #domains: readonly (readonly Zoned[])[];
+
+  /** @param together groups of disks that share a cause of failure; groups that overlap become one */
+  constructor(
+    private readonly members: readonly Zoned[],
+    private readonly together: readonly (readonly DiskNumber[])[] = [],
+  ) {
+    this.#domains = together.reduce(
+      (domains, group) => {
+        const joined = domains.filter((domain) => domain.some(({ number }) => group.includes(number)));
+        return [...domains.filter((domain) => !joined.includes(domain)), joined.flat()];
+      },
+      members.map((member) => [member]),
+    );
+  }
+
+  /** Returns the domains in which the disks of a zone fail together too. */
+  withZones(): FailureDomains {
+    const zones = [...new Set(this.members.flatMap(({ zone }) => zone ?? []))];
+    const groups = zones.map((name) => this.members.flatMap(({ zone, number }) => (zone === name ? number : [])));
+    return new FailureDomains(this.members, [...this.together, ...groups]);
+  }
+
+  /** Returns the most shards that one blob can have on these disks. */
+  shardsOn(disks: readonly DiskNumber[], spread: Spread): number {
+    return shardsIn(this.members, spread, (number) => disks.includes(number));
+  }
+
+  /** Returns how many domains can fail, in any combination, after the disks in `lost` have. */
+  survived(spreads: readonly Spread[], lost: readonly DiskNumber[] = []): number {
+    const counts = spreads.map((spread) => {
+      let spare = spread.spare - this.shardsOn(lost, spread);
+      const costs = this.#domains.map((domain) => shardsIn(domain, spread, (number) => !lost.includes(number)));
+      return costs.sort((a, b) => b - a).filter((cost) => (spare -= cost) >= 0).length;
+    });
+    return Math.min(...counts);
+  }
+}
+
+function shardsIn(members: readonly Zoned[], { disks, zoneShards }: Spread, counts: (disk: DiskNumber) => boolean): number {
+  const inZones = new Map<string | number, number>();
+  for (const { number, zone = number } of members)
+    if (disks.has(number) && counts(number)) inZones.set(zone, Math.min(zoneShards, (inZones.get(zone) ?? 0) + 1));
+  return [...inZones.values()].reduce((sum, shards) => sum + shards, 0);
+}
+
+export function copiesOn(members: readonly Pick<Member, 'number'>[], copies = members.length): Spread {
+  return { disks: new Set(members.map(({ number }) => number)), spare: copies - 1, zoneShards: Infinity };
+}
+
+/** Returns where a durable change lies while all members are healthy. One copy is enough to read the pool. */
+export function indexSpread(membership: Membership): Spread {
+  const voters = membership.members.filter(({ voter }) => voter);
+  if (!voters.some(({ directory }) => isStoreAddress(directory))) return copiesOn(voters, votersOf(membership).acknowledgements);
+  // The voter of a cluster's partition is etcd. Its log continues a checkpoint that is on m + 1 stores.
+  const stores = membership.members.filter(({ role, state }) => role === 'data' && state === 'active');
+  const copies = Math.min(stores.length, membership.m + 1);
+  return { ...copiesOn(stores, copies), zoneShards: zoneLimitOf(stores, copies, 0) };
+}
+
+/** Returns how many shards of a new blob the placement may put into one zone. */
+export function zoneLimitOf(members: readonly Zoned[], k: number, m: number): number {
+  return zoneLimit(
+    members.map(({ number, zone }) => ({ disk: number, zone })),
+    k,
+    m,
+  );
+}
