@@ -271,7 +271,7 @@ napi_value Notifier(napi_env env, napi_callback_info info) {
   });
 }
 
-// mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper, setId, devices) -> Promise
+// mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper, setId, devices, connection) -> Promise
 napi_value Mount(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
   MountRequest request;
@@ -286,6 +286,7 @@ napi_value Mount(napi_env env, napi_callback_info info) {
   request.byHelper = arguments.flag(8);
   request.setId = arguments.flag(9);
   request.devices = arguments.flag(10);
+  request.connection = static_cast<int>(arguments.number(11));
   return runInThread(env, [request] { return ostraka::fuse::mount(request); });
 }
 

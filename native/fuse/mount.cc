@@ -128,7 +128,8 @@ Outcome mountByHelper(const MountRequest& request) {
 Outcome mountDirect(const MountRequest& request) {
   struct stat root;
   if (stat(request.mountpoint.c_str(), &root) < 0) return failed(errno, strerror(errno));
-  const int fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+  const bool isNew = request.connection == 0;
+  const int fd = !isNew ? request.connection : open("/dev/fuse", O_RDWR | O_CLOEXEC);
   if (fd < 0) return failed(errno == ENOENT ? ENODEV : errno, std::string("cannot open /dev/fuse: ") + strerror(errno));
   char options[256];
   snprintf(options, sizeof options, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", fd, root.st_mode & S_IFMT,
@@ -142,7 +143,7 @@ Outcome mountDirect(const MountRequest& request) {
   const std::string type = "fuse." + request.subtype;
   if (::mount(request.source.c_str(), request.mountpoint.c_str(), type.c_str(), flags, options) < 0) {
     const int error = errno;
-    close(fd);
+    if (isNew) close(fd);
     return failed(error, std::string("mount: ") + strerror(error));
   }
   Outcome out;

@@ -18,6 +18,7 @@ struct MountRequest {
   bool setId = false;     // without MS_NOSUID; ignored with byHelper
   bool devices = false;   // without MS_NODEV; ignored with byHelper
   bool byHelper = false;  // use fusermount3, for users without the right to call mount(2)
+  int connection = 0;     // if not 0, the descriptor of a mounted file system, which is mounted once more
 };
 
 struct Outcome {

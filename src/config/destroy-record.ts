@@ -2,11 +2,12 @@
  * The record of a `destroy` that has begun: NAME.destroying, next to the pool's definition. It is durable before any disk is changed, and
  * is removed last. While it exists the pool does not open, and `destroy` can resume from it.
  */
-import { open, readFile, rm } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { integer, uuid } from '../base/data/schemas.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
+import { createTemporary } from '../base/owned-files.js';
 import { renameDurably, syncFolder, type Folders, type PoolIdentity } from './folders.js';
 
 const recordSchema = v.object({
@@ -47,7 +48,7 @@ export async function findDestroyRecord(folders: Folders, name: string): Promise
 export async function writeDestroyRecord(folders: Folders, name: string, record: DestroyRecord): Promise<void> {
   const path = recordPath(folders, name);
   try {
-    const file = await open(`${path}.new`, 'w', 0o644);
+    const file = await createTemporary(`${path}.new`, 0o644);
     try {
       await file.writeFile(`${JSON.stringify(record, undefined, 2)}\n`);
       await file.sync();

@@ -11,6 +11,7 @@ import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { systemRandom } from '../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { newUuid } from '../base/data/ids.js';
+import { createTemporary, makePrivateDirectory, otherOwner } from '../base/owned-files.js';
 
 /** statfs(2)'s f_type of tmpfs. */
 export const TMPFS_MAGIC = 0x01021994;
@@ -98,6 +99,17 @@ export async function ensureFolder(
   }
 }
 
+/** Creates a private directory in the state directory. In a user's state directory, root shares it with that user. */
+export async function ensureStateFolder(path: string): Promise<void> {
+  const owner = await otherOwner(dirname(path));
+  if (owner !== undefined) {
+    await makePrivateDirectory(path).catch(ignoreFailure);
+    const found = await lstat(path).catch(ignoreFailure);
+    if (found?.isDirectory() === true && found.uid === owner.uid) return;
+  }
+  await ensureFolder(path, true);
+}
+
 /** Returns false also if the path cannot be examined. */
 export function exists(path: string): Promise<boolean> {
   return stat(path).then(() => true, orElse(false));
@@ -125,8 +137,7 @@ export async function renameDurably(from: string, to: string): Promise<void> {
 /** Replaces a file atomically and durably with one that only its owner can read. The caller keeps other writers away. */
 export async function replacePrivateFile(path: string, text: string): Promise<void> {
   const temporary = `${path}.new`;
-  await rm(temporary, { force: true });
-  const file = await open(temporary, 'wx', 0o600);
+  const file = await createTemporary(temporary, 0o600);
   try {
     await file.writeFile(text);
     await file.sync();

@@ -1,4 +1,5 @@
 /** Parses the `-o` options of `ostraka mount`, which are separated by commas as in mount(8). */
+import { release } from 'node:os';
 import { OperatingError } from '../base/errors.js';
 import { BINDINGS, type Binding } from '../frontend/api/mount.js';
 
@@ -16,6 +17,10 @@ export interface MountOptions {
   readonly setId: boolean;
   /** Device nodes can be opened, if root mounts. */
   readonly devices: boolean;
+  /** Directories of the mount can be the source of id-mapped mounts. */
+  readonly idMap: boolean;
+  /** Each write reaches the daemon before it returns. */
+  readonly writeThrough: boolean;
   /** The FUSE binding, which carries requests between the kernel and the daemon. */
   readonly binding: Binding;
   /** The key file of an encrypted pool. The command reads it, not the daemon. */
@@ -25,7 +30,7 @@ export interface MountOptions {
 const BINDING = 'binding=';
 const KEY_FILE = /^key[-_]?file=(?:"(.+)"|(.+))$/s;
 
-const EFFECTIVE = /^(ro|rw|nonempty|salvage|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
+const EFFECTIVE = /^(ro|rw|nonempty|salvage|idmap|writethrough|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
 /** Options that ask for what is always so. */
 const ALWAYS_SO =
   /^(defaults|default_permissions|async|acl|user_xattr|barrier(=1)?|no(relatime|strictatime|diratime|lazytime|iversion|mand|discard))$/;
@@ -49,7 +54,7 @@ const REFUSED: readonly (readonly [RegExp, string])[] = [
 ];
 
 export const mountOptionNames =
-  'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, salvage, binding=NAME, key-file=FILE';
+  'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, idmap, writethrough, salvage, binding=NAME, key-file=FILE';
 
 /** Splits lists into single options. As in fstab(5), a comma between double quotes belongs to the value. */
 export function splitMountOptions(lists: readonly string[]): string[] {
@@ -97,6 +102,8 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
     noAtime: either('noatime', 'atime') ?? true,
     setId: either('suid', 'nosuid') ?? false,
     devices: either('dev', 'nodev') ?? false,
+    idMap: names.includes('idmap'),
+    writeThrough: names.includes('writethrough'),
     binding: BINDINGS.find((binding) => `${BINDING}${binding}` === names.findLast((name) => name.startsWith(BINDING))) ?? 'channel',
   };
 }
@@ -111,6 +118,8 @@ export function mountOptionWarnings(lists: readonly string[], { root, byMount8 }
   const reasonFor = (name: string): string | undefined => {
     if (!root && ((name === 'suid' && setId) || (name === 'dev' && devices))) return 'only root can turn it on';
     if (name === 'acl' && binding === 'fuse-native') return 'the binding fuse-native has no ACLs';
+    if (['idmap', 'writethrough'].includes(name) && binding === 'fuse-native') return 'the binding fuse-native does not support it';
+    if (name === 'idmap' && release().localeCompare('6.12', 'en', { numeric: true }) < 0) return 'it needs Linux 6.12';
     if (!byMount8 && /^[xX]-mount\./.test(name)) return 'only mount(8) acts on it';
     return WITHOUT_EFFECT.find(([pattern]) => pattern.test(name))?.[1];
   };

@@ -3,7 +3,7 @@
  * its settings, its last mount point, and how it serves S3. The directories only help to find the disks: their superblocks decide which
  * disks belong to the pool.
  */
-import { link, lstat, open, readdir, rename, rm } from 'node:fs/promises';
+import { link, lstat, readdir, rename, rm } from 'node:fs/promises';
 import { basename, isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../base/async/clock.js';
@@ -11,8 +11,9 @@ import { Mutex } from '../base/async/mutex.js';
 import { integer, uuid } from '../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { POOL_DISKS_MAX } from '../base/limits.js';
+import { createTemporary, prepareFile } from '../base/owned-files.js';
 import { type Code, formatCode } from '../base/values/code.js';
-import { openNativeDirectory, type NativeDirectory } from '../disk/device/native-disk.js';
+import { openNativeDirectory, type NativeDirectory, LOCK_FILE } from '../disk/device/native-disk.js';
 import { isStoreAddress } from '../disk/identity/disk-opener.js';
 import type { Membership } from '../disk/identity/membership.js';
 import { isValidStoreAddress } from '../disk/s3/address.js';
@@ -140,7 +141,7 @@ export async function writeDefinition(folders: Folders, definition: PoolDefiniti
   const file = definitionPath(folders, definition.name);
   const temporary = `${file}.${process.pid}.new`;
   try {
-    const handle = await open(temporary, 'w', 0o644);
+    const handle = await createTemporary(temporary, 0o644);
     try {
       await handle.writeFile(JSON.stringify(v.parse(definitionSchema, definition), undefined, 2) + '\n');
       await handle.sync();
@@ -278,6 +279,7 @@ export async function withConfigLock<T>(folders: Folders, action: () => Promise<
 }
 
 async function takeLock(folder: NativeDirectory): Promise<void> {
+  await prepareFile(join(folder.directory, LOCK_FILE));
   for (const endMs = systemClock.monotonicMs() + DEFINITION_LOCK_MS; ; await systemClock.sleep(LOCK_POLL_MS))
     try {
       await folder.lock();

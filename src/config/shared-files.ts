@@ -9,7 +9,7 @@ import { checksum } from '../base/native/checksums.js';
 import { asOperatingError, orElse } from '../base/errors.js';
 import { exists, journalFolder, type Folders, type PoolIdentity } from './folders.js';
 
-export type SharedKind = 'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view';
+export type SharedKind = 'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view' | 'working';
 
 const KEY_BYTES = 8;
 

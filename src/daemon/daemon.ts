@@ -39,7 +39,7 @@ import { templatesOf } from '../node/growth/template.js';
 import { nativeEnvironment } from '../pool/environment.js';
 import { pathsOf } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
-import { openPool, type PoolOptions } from '../pool/open-pool.js';
+import type { PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
 import { SERVE } from '../process/launch.js';
 import { loopDelay, measureLoop } from '../process/loop-delay.js';
@@ -47,6 +47,7 @@ import { ownCaches } from '../process/own-memory.js';
 import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
 import { Monitoring } from './monitoring.js';
 import { MountSession, warnUnlessWritten } from './mount-session.js';
+import { openLocalPool } from './open-local-pool.js';
 import type { DaemonOptions, HandedOver } from './options.js';
 import { S3Service } from './s3-service.js';
 import { createSchedules, type Schedules } from './schedules.js';
@@ -122,7 +123,7 @@ export class Daemon {
       ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#session.openState(recovered) }),
       membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
     };
-    const open = (): Promise<Pool> => openPool({ ...options, firstSettings: newPoolSettings, caches: ownCaches() });
+    const open = (): Promise<Pool> => openLocalPool(folders, { ...options, firstSettings: newPoolSettings, caches: ownCaches() });
     const staysOpen = mountpoint !== undefined || this.#served;
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, staysOpen, open));
@@ -165,7 +166,7 @@ export class Daemon {
       control: (sent) => local({ ...table.parse(sent), ...ofPeer }),
     });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
-    await writePid(folders, definition.name);
+    await writePid(folders, definition.name).catch(readOnly ? ignoreFailure : undefined);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
@@ -243,15 +244,15 @@ export class Daemon {
   }
 
   async status(): Promise<StatusReport> {
-    const { definition, mountpoint, mountOptions } = this.#options;
+    const { definition, mountOptions } = this.#options;
     const pool = must(this.#pool, 'an open pool has a status');
     const start = this.#started ? {} : { starting: true };
     const report = await reportPool({
       pool,
       name: definition.name,
-      mountpoint: (await this.#session.mount?.place()) ?? mountpoint,
+      ...(await this.#session.whereabouts()),
       ...(!this.#lasting && { work: this.#work }),
-      served: this.#served,
+      served: this.#lasting,
       s3: this.#s3,
       audit: this.#audit,
       snapshots: this.#schedules && (await reportSnapshots(pool, this.#schedules.scheduler)),

@@ -49,6 +49,7 @@ export class MountSession {
   readonly #options: MountSessionOptions;
   #mount: Mount | undefined;
   #probing: Promise<number> | undefined;
+  #unmounting = false;
   #state: MountState | undefined;
   /** Why the mount state could not be created. */
   #endsBecause: string | undefined;
@@ -126,7 +127,7 @@ export class MountSession {
    */
   async mountAt(mountpoint: string, pool: Pool, status: () => Promise<StatusReport>, isRestoring: () => boolean): Promise<Mount> {
     const { folders, definition, mountOptions, log } = this.#options;
-    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices } = mountOptions;
+    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, writeThrough } = mountOptions;
     const options = {
       mountpoint,
       namespace: pool.namespace,
@@ -138,6 +139,8 @@ export class MountSession {
       noAtime,
       setId,
       devices,
+      idMap,
+      writeThrough,
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,
       describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),
@@ -167,6 +170,7 @@ export class MountSession {
           })
         : await mountBy(binding, options);
     this.#mount = mount;
+    void mount.closed.then(() => (this.#unmounting = true));
     await warnUnlessWritten(
       log,
       changeDefinition(folders, definition.name, (known) => ({ ...known, lastMountpoint: mount.mountpoint })),
@@ -180,6 +184,13 @@ export class MountSession {
     // The kernel's cached data for these files is lost, even if they are still open.
     for (const ino of this.#lost) mount.forget(ino);
     return mount;
+  }
+
+  /** Tells where the mount table shows the mount, or else from where another program has removed it. */
+  async whereabouts(): Promise<{ mountpoint: string | undefined; detachedFrom?: string | undefined }> {
+    if (this.#mount === undefined) return { mountpoint: this.takesOver ? this.#options.mountpoint : undefined };
+    const mountpoint = await this.#mount.place();
+    return { mountpoint, detachedFrom: mountpoint !== undefined || this.#unmounting ? undefined : this.#mount.mountpoint };
   }
 
   /** Sends a statfs(2) through the mount at `place`. Concurrent calls share one request. */
@@ -201,11 +212,13 @@ export class MountSession {
     if (mount === undefined) return;
     // A probe in progress keeps the mount busy.
     if (this.#probing !== undefined) await Promise.race([this.#probing, systemClock.sleep(LAZY_LIMIT_MS)]);
+    this.#unmounting = true;
     try {
       await mount.unmount();
       return;
     } catch (error) {
-      if (!lazy || asOperatingError(error).code !== 'EBUSY') throw error;
+      this.#unmounting = lazy && asOperatingError(error).code === 'EBUSY';
+      if (!this.#unmounting) throw error;
     }
     this.#options.log('warn', 'the mount is in use, so it is being detached', { mountpoint: mount.mountpoint });
     const ended = mount.unmount({ lazy: true });

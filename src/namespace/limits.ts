@@ -21,6 +21,8 @@ export const XATTR_ROW_BYTES = 1 * KiB;
 
 /** The directory quotas of a pool, and likewise its owner quotas. All rows stay in memory, at about 200 bytes each, and are scanned when a quota is set or cleared. */
 export const QUOTAS_MAX = 10_000;
+/** With less room in a quota, new files bypass the kernel's cache. A larger file nearly always gets its error from a later `write`. */
+export const QUOTA_NEAR_BYTES = 256 * MiB;
 /** The inodes that one rename may move between quotas. This keeps its transaction about as large as others. */
 export const QUOTA_MOVE_INODES_MAX = 256;
 /** A commit yields after this many extents. Each costs one index read and up to three rows. */

@@ -12,6 +12,7 @@ import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
 import { classOf } from '../index/schema/class-rows.js';
 import { isBlobDeleted } from './content/deleted-blobs.js';
+import { QUOTA_NEAR_BYTES } from './limits.js';
 import type { Quota } from './transactions/quotas.js';
 import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from './api/modes.js';
 import type {
@@ -327,18 +328,19 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   release(ino: Ino, handle: Handle): Awaitable<void> {
+    const staleTimes = this.#components.activeInodes.get(ino)?.staleTimes === true;
     return when(this.#components.files.release(ino, handle), () => {
-      if (this.#components.writeBack.staleSizes.has(ino))
-        this.#components.background.run(`invalidation of inode ${ino}`, this.#haveForgotten(ino));
+      if (staleTimes || this.#components.writeBack.staleSizes.has(ino))
+        this.#components.background.run(`invalidation of inode ${ino}`, this.#haveForgotten(ino, staleTimes));
     });
   }
 
-  /** Asks the kernel to forget the wrong size of a closed file. The kernel still holds the file for a moment after a RELEASE. */
-  async #haveForgotten(ino: Ino): Promise<void> {
+  /** Asks the kernel to forget the wrong size or times of a closed file. The kernel still holds the file for a moment after a RELEASE. */
+  async #haveForgotten(ino: Ino, staleTimes: boolean): Promise<void> {
     for (const afterMs of FORGET_AFTER_MS) {
       await this.#options.clock.sleep(afterMs);
       const open = (this.#components.activeInodes.get(ino)?.handles.length ?? 0) > 0;
-      if (open || this.#closing || !this.#components.writeBack.staleSizes.has(ino)) return;
+      if (open || this.#closing || !(staleTimes || this.#components.writeBack.staleSizes.has(ino))) return;
       this.#options.onInvalidate?.(ino);
     }
   }
@@ -349,6 +351,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
 
   distrustsCache(ino: Ino): boolean {
     return this.#components.lockedFiles.distrustsCache(ino);
+  }
+
+  startsNearQuota(ino: Ino): boolean {
+    const active = this.#components.activeInodes.get(ino);
+    return active?.size === 0 && !this.#components.writeBack.fitsQuota(active, QUOTA_NEAR_BYTES);
   }
 
   get full(): boolean {

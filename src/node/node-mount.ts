@@ -99,7 +99,7 @@ export class NodeMount {
 
   async #mount(): Promise<FuseMount> {
     const { folders, pool, cluster, mountpoint, mountOptions, log } = this.#options;
-    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, salvage } = mountOptions;
+    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, salvage } = mountOptions;
     if (binding !== 'channel' || salvage)
       throw new OperatingError('EINVAL', `a partition of a cluster cannot be mounted with ${salvage ? 'salvage' : `binding=${binding}`}`);
     const lock = await takeLocalLock(folders, pool, 'mount').catch((error: unknown) => {
@@ -127,7 +127,7 @@ export class NodeMount {
       call.operation.run(this, call.request, call),
     );
     this.#closers.push(() => control.close());
-    const flags = { readOnly, noExec, noAtime, setId, devices, ...(allowOther !== undefined && { allowOther }) };
+    const flags = { readOnly, noExec, noAtime, setId, devices, idMap, ...(allowOther !== undefined && { allowOther }) };
     // Every request waits for the network, so polling for the next one would only take time from the leader.
     const mount = await mountFuse({ ...flags, mountpoint, namespace, describe, source: pool, uncached: true, spinMicroseconds: 0, log });
     this.#open = { mount, namespace };

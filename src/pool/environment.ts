@@ -2,7 +2,7 @@
  * Everything that a pool needs from the outside: clock, randomness, disks, stripe I/O, replicas, journal and process identity. `openPool`
  * gets these only from here, so the same code runs on a real machine (`nativeEnvironment`) and in a seeded simulation (test/simulation).
  */
-import { mkdir, rm, stat } from 'node:fs/promises';
+import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemClock, systemRandom, type Clock, type Random } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
@@ -10,10 +10,12 @@ import type { DiskNumber } from '../base/data/ids.js';
 import { ignoreFailure } from '../base/errors.js';
 import { KiB } from '../base/limits.js';
 import type { Log } from '../base/log.js';
+import { makePrivateDirectory, prepareFile } from '../base/owned-files.js';
 import { refuseDestroyed } from '../config/destroy-record.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { changeDefinition, type PoolDefinition } from '../config/pool-definition.js';
 import { adoptSharedPath } from '../config/shared-files.js';
+import { LOCK_FILE } from '../disk/device/native-disk.js';
 import { NativeStripeIo } from '../disk/device/native-stripe.js';
 import type { StripeIo } from '../disk/device/stripe.js';
 import type { DiskSet } from '../disk/disk-set.js';
@@ -150,7 +152,8 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     async makeWitness(number) {
       // An earlier pool of this name may have left one with this number.
       const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await makePrivateDirectory(directory);
+      await prepareFile(join(directory, LOCK_FILE));
       return directory;
     },
     async openWorkingReplica() {

@@ -5,7 +5,7 @@
  */
 import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
 import { closeSync } from 'node:fs';
-import { open } from 'node:fs/promises';
+import type { FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../base/async/clock.js';
@@ -14,6 +14,7 @@ import { DEBIAN_DAEMON, isDebianPackage } from '../base/debian-layout.js';
 import { OperatingError, asOperatingError, errnoName } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
 import { nativeIo } from '../base/native/native-io.js';
+import { openToAppend } from '../base/owned-files.js';
 import { packageRoot } from '../base/package-root.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { errorSchema, errorFrom } from './error-message.js';
@@ -99,6 +100,22 @@ export interface Launched {
   readonly ended: Promise<number | NodeJS.Signals>;
 }
 
+/** A full or read-only system disk must not keep the daemon from starting, because it can still serve reads. */
+function unlessDiskRefuses(thrown: unknown): void {
+  if (!['ENOSPC', 'EDQUOT', 'EROFS'].includes(asOperatingError(thrown).code)) throw thrown;
+}
+
+async function openLog(path: string, tell: (text: string) => void): Promise<FileHandle | undefined> {
+  try {
+    return await openToAppend(path);
+  } catch (thrown) {
+    const error = asOperatingError(thrown, { path, hint: 'The log must be a file that belongs to you. Remove it, or change its owner.' });
+    unlessDiskRefuses(error);
+    tell(`The daemon runs without a log: ${error.message}`);
+    return undefined;
+  }
+}
+
 function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
   return new Promise((resolve) => {
     child.once('exit', (code, signal) => {
@@ -143,7 +160,7 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
 export async function becomeDaemon(
   options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work' | 'keys'>,
 ): Promise<OperatingError> {
-  await ensureFolder(options.folders.state, false);
+  await ensureFolder(options.folders.state, false).catch(unlessDiskRefuses);
   const io = nativeIo();
   // This setting survives execve(2). See `launchDaemon` for its purpose.
   io.setIoFlusher();
@@ -167,16 +184,17 @@ export async function becomeDaemon(
  */
 export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const { folders, pool, foreground, mountpoint, logsToFile = !foreground } = options;
-  await ensureFolder(folders.state, false);
+  await ensureFolder(folders.state, false).catch(unlessDiskRefuses);
   const logPath = logsToFile ? poolPaths(folders, pool).log : undefined;
-  const log = logPath === undefined ? undefined : await open(logPath, 'a', 0o600);
+  const log = logPath === undefined ? undefined : await openLog(logPath, options.progress);
+  const output = log?.fd ?? (logsToFile ? 'ignore' : 'inherit');
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
   // privilege, and is skipped without it.
   nativeIo().setIoFlusher();
   const lasting = mountpoint !== undefined || options.work === SERVE;
   const [program = '', ...words] = [...(lasting ? keeperCommand() : daemonCommand()), ...daemonArguments(options)];
   const key = options.keys && createKeyDescriptor(options.keys);
-  const stdio: StdioOptions = ['ignore', log?.fd ?? 'inherit', log?.fd ?? 'inherit', 'ipc'];
+  const stdio: StdioOptions = ['ignore', output, output, 'ipc'];
   const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(stdio.push(key) - 1) };
   const child = spawn(program, words, {
     // In its own session the daemon does not receive Ctrl-C. The command does, and asks the daemon to stop.

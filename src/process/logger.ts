@@ -85,7 +85,7 @@ function rotateIfLarge(path: string): void {
     const [written, found] = [fstatSync(2), statSync(path)];
     if (written.dev !== found.dev || written.ino !== found.ino || found.size <= LOG_BYTES_MAX) return;
     rmSync(`${path}.1`, { force: true });
-    writeFileSync(`${path}.1`, lastBytes(path, found.size), { mode: 0o600 });
+    writeFileSync(`${path}.1`, lastBytes(path, found.size), { mode: 0o600, flag: 'wx' });
     ftruncateSync(2);
   } catch (thrown) {
     crashOnBug(thrown);

@@ -57,6 +57,7 @@ t.test('refusals', async (t) => {
     t.same(await place.content(), before, 'nothing changed');
   };
   await place.folders('mnt', 'taken/inside');
+  await writeFile(place.at('taken/inside/file'), '');
   await writeFile(place.at('file'), '');
   const mountpoint = place.at('mnt');
   await refused(['status', 'nobody'], missing.code, /no pool "nobody" is defined on this machine/);

@@ -6,6 +6,8 @@ t.test('mount options', async (t) => {
   t.same(parseMountOptions([]), {
     readOnly: false,
     salvage: false,
+    idMap: false,
+    writeThrough: false,
     nonEmpty: false,
     noExec: false,
     noAtime: true,

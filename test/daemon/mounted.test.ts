@@ -113,7 +113,7 @@ t.test('a mount that is mounted elsewhere, too', { skip: longOnly }, async (t) =
     t.match(refused.stderr, new RegExp(`mounted elsewhere, too: at ${other}`));
     t.equal(await readFile(join(other, 'file'), 'utf8'), end, 'it is served there');
     if (end === 'by a signal') process.kill(await pool.pid(), 'SIGTERM');
-    else await run('umount', [other]);
+    else await run('umount', [other, pool.mountpoint]);
     await until('unmounted', async () => (await pool.status()).state === 'unmounted', 60_000);
   }
   t.match(await readFile(join(other, 'file')).catch((error: NodeJS.ErrnoException) => error.code), /ENOTCONN|ECONNABORTED/);

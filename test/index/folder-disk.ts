@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { newUuid, type Uuid } from '../../src/base/data/ids.js';
 import { systemRandom } from '../../src/base/async/clock.js';
 import { asOperatingError } from '../../src/base/errors.js';
-import type { Capacity, Disk, DiskFile, DiskHealth } from '../../src/disk/device/disk.js';
+import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from '../../src/disk/device/disk.js';
 
 function unused(): never {
   throw new Error('replicas do not use this');
@@ -34,9 +34,12 @@ export class FolderDisk implements Disk {
     }
   }
 
-  open(path: string): Promise<DiskFile> {
+  open(path: string, { create = false }: OpenMode = {}): Promise<DiskFile> {
     return this.#call(`open ${path}`, async () => {
-      const handle = await open(join(this.directory, path), constants.O_RDWR | constants.O_NOFOLLOW);
+      const handle = await open(
+        join(this.directory, path),
+        constants.O_RDWR | constants.O_NOFOLLOW | (create ? constants.O_CREAT | constants.O_EXCL : 0),
+      );
       return {
         disk: this,
         path,

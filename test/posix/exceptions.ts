@@ -61,3 +61,15 @@ export const ostrakaExceptions: readonly Exception[] = [
       'JavaScript numbers are exact up to 8 PiB, which leaves room for sums. The kernel accepts cached writes without asking, and FUSE cannot declare a size limit.',
   },
 ];
+
+/** With the option writethrough, the daemon keeps a file's size and times instead of the kernel. */
+export const writeThroughExceptions: readonly Exception[] = [
+  ...ostrakaExceptions.filter(({ says }) => !/blocks became|EFBIG/.test(says.source)),
+  {
+    cases: /^times that a call moves: chown to nobody new/,
+    says: /got "-", want "c"/,
+    operation: '`chown(-1, -1)`',
+    does: 'Leaves the ctime unchanged, as POSIX allows.',
+    reason: 'The kernel sends a request that changes nothing.',
+  },
+];

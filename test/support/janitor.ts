@@ -94,7 +94,7 @@ export async function forgetJournals(config: string): Promise<void> {
     if (poolId === undefined) continue;
     const folder = `/dev/shm/ostraka-${process.geteuid?.() ?? 0}`;
     for (const file of await readdir(folder).catch(() => []))
-      if (file.endsWith(`-${poolId}`)) await rm(join(folder, file), { force: true });
+      if (file.endsWith(`-${poolId}`)) await rm(join(folder, file), { recursive: true, force: true });
   }
 }
 

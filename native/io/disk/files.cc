@@ -8,6 +8,7 @@
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <sys/file.h>
+#include <sys/fsuid.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -116,6 +117,24 @@ class Place {
   int error_ = 0;
   std::string name_;
 };
+
+// Runs `create`. In a process of root, it does so as the user who owns the lock file, and therefore the pool. The new entry is that user's
+// from its first moment, so no crash leaves one of root behind, and no owner is ever changed. setfsuid(2) affects only this thread.
+template <typename Create>
+int createForOwner(int lockFd, int parent, Create create) {
+  struct stat lock, directory;
+  if (geteuid() != 0 || fstat(lockFd, &lock) != 0 || lock.st_uid == 0 || fstat(parent, &directory) != 0) return create();
+  // In the directory of another user, the owner has access through the group.
+  const int group = setfsgid(directory.st_uid == lock.st_uid ? lock.st_gid : directory.st_gid);
+  const int user = setfsuid(lock.st_uid);
+  const int created = create();
+  const int error = errno;
+  setfsuid(static_cast<uid_t>(user));
+  setfsgid(static_cast<gid_t>(group));
+  errno = error;
+  // A directory that is closed to the user is root's, and so is its content.
+  return created < 0 && error == EACCES ? create() : created;
+}
 
 int64_t result(int value) { return value < 0 ? -errno : value; }
 
@@ -257,7 +276,8 @@ int64_t Disk::list(const std::string& path, std::vector<std::string>* names) con
 int64_t Disk::makeDirectory(const std::string& path) const {
   const Place place(fd_, path);
   if (place.error() != 0) return -place.error();
-  if (mkdirat(place.parent(), place.name(), 0700) != 0 && errno != EEXIST) return -errno;
+  const auto make = [&] { return mkdirat(place.parent(), place.name(), 0700); };
+  if (createForOwner(lockFd_.load(), place.parent(), make) != 0 && errno != EEXIST) return -errno;
   const Descriptor made(openRetrying(place.parent(), place.name(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
   // A link to a directory is none.
   if (made.get() < 0) return errno == ELOOP ? -ENOTDIR : -errno;
@@ -303,7 +323,8 @@ int64_t Disk::openFile(const std::string& path, bool create, bool write) const {
   // Non-blocking has no meaning for regular files; it keeps a FIFO in our place from holding us up.
   if (const int error = create ? 0 : refusal(place.parent(), place.name())) return -error;
   const int flags = (write ? O_RDWR : O_RDONLY) | O_NOFOLLOW | O_NONBLOCK | (create ? O_CREAT | O_EXCL : 0);
-  Descriptor fd(openRetrying(place.parent(), place.name(), flags, 0600));
+  const auto open = [&] { return openRetrying(place.parent(), place.name(), flags, 0600); };
+  Descriptor fd(create ? createForOwner(lockFd_.load(), place.parent(), open) : open());
   struct stat status;
   if (fd.get() < 0 || fstat(fd.get(), &status) != 0) return -errno;
   if (S_ISDIR(status.st_mode)) return -EISDIR;

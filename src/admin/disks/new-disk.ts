@@ -4,6 +4,7 @@ import { probeDisk } from '../../monitoring/health/probe.js';
 import { checkCandidate, fileSystemWarnings } from '../../pool/members/candidates.js';
 import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/devices.js';
 import { isSamePlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';
+import { claimForOwner } from '../../pool/offline/pool-owner.js';
 import type { Pool } from '../../pool/pool.js';
 
 /** A dry run makes no trial writes. @throws OperatingError if the directory is unsuitable */
@@ -33,6 +34,8 @@ export async function checkNewDisk(
       return { directory: disk?.directory ?? member.directory, fileSystem, zone: member.zone };
     }),
   );
+  const answering = others.flatMap(({ directory, fileSystem }) => (fileSystem === undefined ? [] : [directory]));
+  await claimForOwner(path, answering, dryRun);
   const shared = await sharedDeviceWarnings([...others, { ...candidate, zone }], { involving: candidate.directory });
   return [...fileSystemWarnings([candidate]), ...shared, ...(dryRun ? [] : await tryStores([path]))];
 }

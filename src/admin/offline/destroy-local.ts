@@ -10,6 +10,7 @@ import { openNativeDirectory } from '../../disk/device/native-disk.js';
 import { AUDIT_FILE_NAME } from '../../monitoring/audit/line.js';
 import { EVENT_FILE_NAME, eventFolder } from '../../monitoring/events/event-store.js';
 import { outagesPath } from '../../pool/members/planned-outages.js';
+import { removeMemoryReplica } from '../../pool/memory-replica.js';
 import { listOwn, removeOwn, type Layout } from '../../pool/offline/own-files.js';
 import { removeMountState } from '../../process/takeover.js';
 
@@ -68,6 +69,7 @@ export async function destroyLocal(folders: Folders, name: string, { poolId, mem
   try {
     await rm(await adoptSharedPath(folders, pool, 'journal'), { force: true });
     await removeMountState(folders, pool);
+    await removeMemoryReplica(folders, pool);
     // A killed daemon may have used another run directory.
     for (const { socket } of [await daemonPaths(folders, pool), own]) {
       if ((await lstat(socket).catch(ignoreFailure))?.isSocket() === true) await rm(socket, { force: true });

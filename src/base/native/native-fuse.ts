@@ -53,6 +53,7 @@ interface NativeModule {
     byHelper: boolean,
     setId: boolean,
     devices: boolean,
+    connection: number,
   ): Promise<NativeOutcome>;
   unmount(waiter: string, mountpoint: string, lazy: boolean, byHelper: boolean): Promise<NativeOutcome>;
   cut(waiter: string, mountpoint: string): Promise<NativeOutcome>;
@@ -227,6 +228,8 @@ export interface FuseMountRequest {
   readonly devices: boolean;
   /** Mounts through fusermount3 instead of mount(2). */
   readonly byHelper: boolean;
+  /** Mounts the file system of this connection once more, instead of a new one. */
+  readonly connection?: number;
 }
 
 function check(outcome: NativeOutcome, path: string, hint?: string): NativeOutcome {
@@ -249,6 +252,7 @@ export async function fuseMount(request: FuseMountRequest, hint?: string): Promi
     r.byHelper,
     r.setId,
     r.devices,
+    r.connection ?? 0,
   );
   return check(outcome, r.mountpoint, hint).fd;
 }

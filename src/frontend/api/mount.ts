@@ -29,6 +29,10 @@ export interface MountRequest {
   readonly setId?: boolean;
   /** Device nodes can be opened. */
   readonly devices?: boolean;
+  /** Allows id-mapped mounts. Only requests that create an inode then identify their caller. */
+  readonly idMap?: boolean;
+  /** The kernel sends each write before it returns. */
+  readonly writeThrough?: boolean;
   /** Mounts and unmounts through fusermount3. The default is true unless the process runs as root. */
   readonly byHelper?: boolean;
   /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */
@@ -78,8 +82,7 @@ export interface Mount {
   /**
    * Unmounts, and waits until the kernel has written back its dirty pages and closed the connection. A `lazy` unmount detaches the mount at
    * once and keeps serving it until its last user has left. Unmounting a mount that is already gone is not an error.
-   * @throws OperatingError EPERM; EBUSY if files are open. EBUSY also if the pool is mounted elsewhere too (a bind mount, a container): it
-   * is then unmounted here and still served there.
+   * @throws OperatingError EPERM; EBUSY if files are open, or if the pool is mounted elsewhere too (a bind mount, a container)
    */
   unmount(options?: { readonly lazy?: boolean }): Promise<void>;
   /** Returns the mount's current path, which changes if a parent directory is renamed, or undefined if it is no longer visible. */

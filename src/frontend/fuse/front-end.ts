@@ -35,7 +35,7 @@ import { Interrupts, isDying } from './session/interrupts.js';
 import { nameOperations } from './operations/name-operations.js';
 import { RequestMeters } from './session/meters.js';
 import { MountState } from './session/mount-state.js';
-import { negotiate, type Negotiated } from './wire/negotiate.js';
+import { negotiate, type Negotiated, type FlagOptions } from './wire/negotiate.js';
 import { Outbox, type ReplyChannel } from './session/outbox.js';
 import { Priming } from './cache/priming.js';
 import { rangeOperations } from './operations/range-operations.js';
@@ -47,12 +47,10 @@ import { Retries } from './session/retries.js';
 /** The part of a channel that the front end uses. */
 export type RequestChannel = ReplyChannel & Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;
 
-export interface FrontEndOptions {
+export interface FrontEndOptions extends FlagOptions {
   readonly namespace: Namespace;
   readonly channel: RequestChannel;
   readonly validity: Validity;
-  /** See `MountOptions.uncached`. */
-  readonly uncached?: boolean | undefined;
   readonly clock: Clock;
   readonly log: Log;
   /** Schedules dropping the kernel's cached pages and attributes of this inode. */
@@ -168,6 +166,7 @@ export class FuseFrontEnd {
       describe: options.describe,
       setxattrExtended: () => this.#negotiated?.setxattrExtended ?? false,
       expiresNames: () => this.#negotiated?.expiresNames ?? false,
+      hasFlag: (name) => this.#negotiated?.names.includes(name) ?? false,
       writing: (bytes) => {
         this.#writeBytes += bytes;
       },
@@ -246,6 +245,7 @@ export class FuseFrontEnd {
       return;
     }
     this.#requests++;
+    request.datesContent = this.#options.writeThrough !== true;
     const operation = this.#operations[request.opcode];
     if (operation !== undefined) {
       if (request.isResent()) this.#serveAgain(operation, memory.subarray(start, start + length));
@@ -267,6 +267,7 @@ export class FuseFrontEnd {
   /** A resent request may wait before it uses its message, so the message is copied. */
   #serveAgain(operation: Operation, message: Buffer): void {
     const request = new Request(Buffer.from(message), 0, message.length);
+    request.datesContent = this.#options.writeThrough !== true;
     this.#serve(this.#resent.get(request.opcode) ?? operation, request);
   }
 
@@ -304,7 +305,7 @@ export class FuseFrontEnd {
   }
 
   #init(request: Request): void {
-    const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax, this.#options.uncached);
+    const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax, this.#options);
     if (outcome.kind === 'agreed') {
       encodeInit(this.#outbox.memory, this.#outbox.reserve(request, INIT_OUT_BYTES), outcome.reply);
       this.#state.begin(outcome.negotiated);

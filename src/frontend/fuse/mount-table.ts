@@ -7,6 +7,12 @@ import { crashOnBug, OperatingError } from '../../base/errors.js';
 export interface MountEntry {
   /** The kernel's mount id. It is unique among current mounts, and does not change with the path. */
   readonly id: string;
+  readonly parentId: string;
+  /** The directory of the file system that is mounted. */
+  readonly root: string;
+  /** The mounts of a peer group pass mounts and unmounts on to each other and to their slaves. */
+  readonly peerGroup: string | undefined;
+  readonly isSlave: boolean;
   readonly mountpoint: string;
   /** The file system's major:minor, which is also its name in /sys/class/bdi. */
   readonly device: string;
@@ -29,10 +35,12 @@ export function parseMountTable(table: string): MountEntry[] {
     const fields = line.split(' ');
     const dash = fields.indexOf('-', 6);
     const [type, source = ''] = [fields[dash + 1], fields[dash + 2]];
-    const [id = '', , device, , path, flags = ''] = fields;
+    const [id = '', parentId = '', device, root = '', path, flags = ''] = fields;
     if (device === undefined || path === undefined || type === undefined) continue;
     const text = (field: string): string => Buffer.from(unescaped(field), 'latin1').toString('utf8');
-    entries.push({ id, mountpoint: text(path), device, type, source: text(source), flags });
+    const tag = (name: string): string | undefined => fields.slice(6, dash).find((field) => field.startsWith(name));
+    const propagation = { peerGroup: tag('shared:'), isSlave: tag('master:') !== undefined };
+    entries.push({ id, parentId, root: text(root), ...propagation, mountpoint: text(path), device, type, source: text(source), flags });
   }
   return entries;
 }

@@ -35,7 +35,7 @@ import { FuseFrontEnd } from './front-end.js';
 import { Invalidations } from './cache/invalidations.js';
 import type { MountState } from './session/mount-state.js';
 import { mountNumber, mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
-import { stillMounted, removeMount, usableMountpoint, usableSource } from './mountpoint.js';
+import { mountedElsewhere, removeMount, restoreMount, usableMountpoint, usableSource } from './mountpoint.js';
 import type { Negotiated } from './wire/negotiate.js';
 import type { LoseWrite } from './operations/resent.js';
 import { Notifications } from './cache/notifications.js';
@@ -90,6 +90,8 @@ const AS_ROOT_HINT = 'Is the fuse module loaded (modprobe fuse), and is this con
 const LINGER_MICROSECONDS = 1000;
 /** How long to wait for the connection to end after umount(2). It stays open if the file system is also mounted elsewhere. */
 const END_LIMIT_MS = 5000;
+/** This can be short, because the kernel refuses to mount a connection that has ended. */
+const RESTORE_AFTER_MS = 500;
 /** Bounds the wait for requests in flight before a takeover, because programs on the mount are blocked during that time. */
 const SUSPEND_LIMIT_MS = 30_000;
 /** The retry interval if the process that sends notifications cannot be started, for example for lack of memory. */
@@ -122,7 +124,7 @@ export class FuseMount implements Mount {
   /** Set during a takeover. */
   #retrieval: Retrieval | undefined;
   /** Undefined if the mount had already been unmounted. */
-  readonly #entry: MountEntry | undefined;
+  #entry: MountEntry | undefined;
   /** Resolves when the connection to the kernel has ended. */
   readonly #ended: Promise<void>;
   readonly #byHelper: boolean;
@@ -189,6 +191,8 @@ export class FuseMount implements Mount {
       channel: this.#channel,
       validity: { entrySeconds: seconds, attributeSeconds: seconds },
       uncached: options.uncached,
+      idMap: options.idMap,
+      writeThrough: options.writeThrough,
       clock,
       log,
       outdated: this.#outdated,
@@ -226,10 +230,20 @@ export class FuseMount implements Mount {
 
   async unmount(options: { readonly lazy?: boolean } = {}): Promise<void> {
     const { lazy = false } = options;
+    const place = await this.place();
+    const before = (await mountTable()).findLast(({ mountpoint }) => mountpoint === place);
     if (!this.#isClosed) await removeMount(this.#entry, lazy, this.#byHelper);
-    const late = this.#clock.sleep(END_LIMIT_MS).then(() => 'late' as const);
-    if (!lazy && (await Promise.race([this.#ended, late])) === 'late') throw await stillMounted(this.mountpoint, this.#entry);
-    await this.closed;
+    if (lazy || (await this.#endsWithin(RESTORE_AFTER_MS))) return this.closed;
+    // A mount that no table shows keeps the pool in use, and programs must not write into the bare mount point meanwhile.
+    const restored = before === undefined || this.#byHelper ? undefined : await restoreMount(before, this.#fd).catch(ignoreFailure);
+    this.#entry = restored ?? this.#entry;
+    if (restored === undefined && (await this.#endsWithin(END_LIMIT_MS))) return this.closed;
+    const state = restored === undefined ? `; it is no longer at ${this.mountpoint}` : '';
+    throw mountedElsewhere(this.mountpoint, [`perhaps in a container, or detached with files still open${state}`]);
+  }
+
+  #endsWithin(ms: number): Promise<boolean> {
+    return Promise.race([this.#ended.then(() => true), this.#clock.sleep(ms).then(() => false)]);
   }
 
   place(): Promise<string | undefined> {

@@ -1,10 +1,16 @@
 /** Checks mount points and removes mounts. Both bindings use these functions. */
 import { realpath, stat } from 'node:fs/promises';
+import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { fuseUnmount } from '../../base/native/native-fuse.js';
+import { fuseUnmount, fuseMount } from '../../base/native/native-fuse.js';
 import { shellWord } from '../../base/printable.js';
-import { mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
+import { mountsAt, placeOf, type MountEntry } from './mount-table.js';
+import { bindMountsOf, containerMountsOf } from './other-mounts.js';
 import { MOUNT_SUBTYPE } from './stale-mount.js';
+
+/** A container that is starting or ending has a copy of every mount for a moment. */
+const NAMESPACE_WAIT_MS = 5000;
+const NAMESPACE_POLL_MS = 250;
 
 /** Returns the resolved path of the directory to mount on. @throws OperatingError ENOENT, ENOTDIR, EBUSY */
 export async function usableMountpoint(path: string): Promise<string> {
@@ -35,6 +41,7 @@ export function usableSource(source: string | undefined, mountpoint: string): st
 /** Unmounts a mount at its current path. Also succeeds if it is already gone. @throws OperatingError EBUSY, EPERM */
 export async function removeMount(mount: MountEntry | undefined, lazy: boolean, byHelper: boolean): Promise<void> {
   const place = await placeOf(mount);
+  if (mount !== undefined && !lazy) await refuseOtherMounts({ ...mount, mountpoint: place ?? mount.mountpoint });
   if (place === undefined) return;
   try {
     await fuseUnmount(place, lazy, byHelper);
@@ -47,10 +54,29 @@ export async function removeMount(mount: MountEntry | undefined, lazy: boolean, 
   }
 }
 
-/** Returns the error for a pool that was unmounted here but is still mounted elsewhere. */
-export async function stillMounted(mountpoint: string, mount: MountEntry | undefined): Promise<OperatingError> {
-  const places = (await mountTable()).filter(({ device }) => device === mount?.device).map((entry) => entry.mountpoint);
-  const where = places.length === 0 ? 'perhaps in a container, or detached with files still open' : `at ${places.join(', ')}`;
-  const hint = 'Unmount it there too to release the pool. A lazy unmount disconnects all of its mounts after ten seconds.';
-  return new OperatingError('EBUSY', `the pool is mounted elsewhere, too: ${where}`, { path: mountpoint, hint });
+/** Returns the error for a pool that has other mounts. */
+export function mountedElsewhere(path: string, places: readonly string[]): OperatingError {
+  const hint = 'Unmount it there first, or stop the container. "ostraka unmount --lazy" disconnects all of its mounts after ten seconds.';
+  return new OperatingError('EBUSY', `the pool is mounted elsewhere, too: ${places.join(', ')}`, { path, hint });
+}
+
+/** @throws OperatingError EBUSY if an unmount would leave a bare mount point while the pool stays in use */
+async function refuseOtherMounts(mount: MountEntry): Promise<void> {
+  const binds = await bindMountsOf(mount);
+  if (binds.length > 0) throw mountedElsewhere(mount.mountpoint, binds);
+  for (const endMs = systemClock.monotonicMs() + NAMESPACE_WAIT_MS; ; await systemClock.sleep(NAMESPACE_POLL_MS)) {
+    const others = await containerMountsOf(mount);
+    if (others.length === 0) return;
+    if (systemClock.monotonicMs() > endMs) throw mountedElsewhere(mount.mountpoint, others);
+  }
+}
+
+/** Mounts a connection that is still in use again, as it was before its unmount. It needs root and Linux 5.15. */
+export async function restoreMount({ mountpoint, source, flags }: MountEntry, connection: number): Promise<MountEntry | undefined> {
+  const has = (flag: string): boolean => flags.split(',').includes(flag);
+  const same = { readOnly: has('ro'), noExec: has('noexec'), noAtime: has('noatime'), setId: !has('nosuid'), devices: !has('nodev') };
+  // The connection keeps its own values of these.
+  const unused = { maxReadBytes: 0, allowOther: false };
+  await fuseMount({ mountpoint, source, subtype: MOUNT_SUBTYPE, ...same, ...unused, byHelper: false, connection });
+  return (await mountsAt(mountpoint)).at(-1);
 }

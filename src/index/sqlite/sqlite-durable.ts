@@ -202,8 +202,10 @@ export class SqliteDurableReplica implements DurableReplica {
     const disk = this.#voter;
     await this.#removeAll([NEW_FILE, `${NEW_FILE}-journal`]);
     this.#base = await disk.externalPath(this.#directory);
-    const copy = (): Promise<LogPoint> =>
-      source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: this.#path(NEW_FILE), pages: true }));
+    const copy = async (): Promise<LogPoint> => {
+      await this.#create(NEW_FILE);
+      return source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: this.#path(NEW_FILE), pages: true }));
+    };
     const point = await copy().catch(async (error: unknown) => {
       const { onFull } = disk;
       if (!isErrno(error, 'ENOSPC') || onFull === undefined) throw error;
@@ -356,12 +358,18 @@ export class SqliteDurableReplica implements DurableReplica {
   /** Opens the file and reads its point. The file's name is made durable before the replica is used. */
   async #stand(create: boolean): Promise<void> {
     const suspect = this.#suspects.has(this.#voter.id);
+    if (create) await this.#create(FILE);
     const point = await this.#worker.request<'open'>({ kind: 'open', path: this.#path(FILE), create, suspect });
     await this.#voter.syncDirectory(this.#directory);
     this.#point = point;
     this.#damage = undefined;
     this.#verifications.restart();
     if (point !== undefined) this.#suspects.delete(this.#voter.id);
+  }
+
+  /** The disk gives a new file to the pool's owner, and SQLite gives a journal to the owner of its database. */
+  async #create(name: string): Promise<void> {
+    await (await this.#voter.open(posix.join(this.#directory, name), { create: true, write: true })).close();
   }
 
   async #sync(name: string): Promise<void> {

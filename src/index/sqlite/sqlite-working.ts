@@ -15,7 +15,7 @@
  *                                                       ▲        │ no space
  *                                                       └────────┘ a second later
  */
-import { mkdir, rename } from 'node:fs/promises';
+import { rename } from 'node:fs/promises';
 import { rmSync } from 'node:fs';
 import { assert, must } from '../../base/assert.js';
 import { DecodeError } from '../../base/data/bytes.js';
@@ -24,6 +24,7 @@ import { Mutex } from '../../base/async/mutex.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { makePrivateDirectory, prepareFile } from '../../base/owned-files.js';
 import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
 import type { Range, Row } from '../api/index-store.js';
 import { WORKING_IDLE_MS, WORKING_VIEW_WAL_BYTES_MAX, WORKING_WRITE_BYTES, WORKING_WRITE_MS, WORKING_WRITE_ROWS } from '../limits.js';
@@ -157,7 +158,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   async open(): Promise<void> {
     const { directory, bootId, log, onFailed } = this.#options;
     try {
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await makePrivateDirectory(directory);
       const files = await workingFiles(directory);
       const path = [unsyncedPath(directory, bootId), this.#path].find((each) => files.includes(each));
       await removeWorkingFiles(directory, path);
@@ -420,6 +421,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
       await this.#calling.idle();
       await this.#worker.request<'close'>({ kind: 'close', path: this.#path });
       await clearPlace(this.#path);
+      await prepareFile(source === undefined ? this.#path : created);
       if (source !== undefined) {
         await source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: created, pages: false }));
         await rename(created, this.#path);

@@ -36,6 +36,7 @@ export type PoolHealth = Infer<typeof poolHealthSchema>;
 export const problemCodeSchema = v.picklist([
   'daemon-dead',
   'destroyed',
+  'detached',
   'etcd-rolled-back',
   'read-only',
   'sync-failed',

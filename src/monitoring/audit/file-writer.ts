@@ -3,11 +3,12 @@
  * keeps no file open, so a command and a daemon can append at the same time, and an operator can move files away.
  */
 import { Buffer } from 'node:buffer';
-import { constants, open, rm, stat, statfs, type FileHandle } from 'node:fs/promises';
+import { constants, rm, stat, statfs, type FileHandle } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { openToAppend } from '../../base/owned-files.js';
 import { formatBytes } from '../../base/values/size.js';
-import { ensureFolder, syncFolder } from '../../config/folders.js';
+import { ensureFolder, syncFolder, ensureStateFolder } from '../../config/folders.js';
 import { FILES_PER_KIND } from './limits.js';
 import { filePath, listFiles, type Kind } from './line.js';
 
@@ -69,7 +70,7 @@ export class FileWriter {
     if (space !== undefined && space.blocks > 0 && space.bavail * space.bsize < spareBytes)
       throw new OperatingError('ENOSPC', `its file system has less than ${formatBytes(spareBytes)} free`, { path: folder });
     for (;;) {
-      const handle = await open(filePath(folder, kind, file++), APPEND, 0o600);
+      const handle = await openToAppend(filePath(folder, kind, file++), APPEND);
       try {
         const wasEmpty = await this.#fill(handle, fileBytes);
         if (sync) await handle.datasync();
@@ -84,7 +85,7 @@ export class FileWriter {
 
   async #createFolder(): Promise<void> {
     await ensureFolder(dirname(this.folder), false);
-    await ensureFolder(this.folder, true);
+    await ensureStateFolder(this.folder);
     await syncFolder(dirname(this.folder));
   }
 

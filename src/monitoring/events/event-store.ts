@@ -14,9 +14,10 @@ import { Mutex } from '../../base/async/mutex.js';
 import { integer } from '../../base/data/schemas.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { prepareFile } from '../../base/owned-files.js';
 import { printable } from '../../base/printable.js';
-import { ensureFolder, replacePrivateFile, type Folders, type PoolIdentity } from '../../config/folders.js';
-import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
+import { replacePrivateFile, type Folders, type PoolIdentity, ensureStateFolder } from '../../config/folders.js';
+import { openNativeDirectory, type NativeDirectory, LOCK_FILE } from '../../disk/device/native-disk.js';
 import { SEVERITIES, type EventReport, type Severity } from '../api/event-report.js';
 import { diskHardwareSchema } from '../api/status-report.js';
 import { EVENTS_MAX, MESSAGE_CHARACTERS_MAX } from './limits.js';
@@ -167,7 +168,8 @@ export class EventStore {
     const folder = eventFolder(folders, pool);
     let lock: NativeDirectory | undefined;
     try {
-      await ensureFolder(folder, true);
+      await ensureStateFolder(folder);
+      await prepareFile(join(folder, LOCK_FILE));
       lock = await openNativeDirectory(folder);
       await lock.lock();
     } catch (error) {
@@ -189,7 +191,7 @@ export class EventStore {
       const json = JSON.stringify(this.state);
       if (this.#closed || json === this.#saved) return;
       try {
-        await ensureFolder(eventFolder(this.folders, this.pool), true);
+        await ensureStateFolder(eventFolder(this.folders, this.pool));
         await retryOnShortage(systemClock, () => replacePrivateFile(eventFile(this.folders, this.pool), json));
         this.#saved = json;
         this.failure = undefined;

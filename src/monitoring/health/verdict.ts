@@ -79,6 +79,8 @@ export interface HealthFacts {
   readonly stateFolder: (FileSystemState & { readonly path: string }) | undefined;
   /** The mount point that a dead daemon left behind. */
   readonly deadMount: string | undefined;
+  /** The mount point at which the mount of a running daemon is no longer visible. */
+  readonly detachedFrom?: string | undefined;
   /** `destroy` has begun to remove the pool. */
   readonly destroyed?: boolean;
   /** Undefined if the pool is closed. */
@@ -123,8 +125,10 @@ const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === '
 export const isLost = (disk: DiskFacts): boolean => holdsData(disk) && isUnavailable(disk);
 const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
 
-function* writeProblems({ open, deadMount, destroyed, classes }: HealthFacts): Generator<HealthProblem> {
+function* writeProblems({ open, deadMount, detachedFrom, destroyed, classes }: HealthFacts): Generator<HealthProblem> {
   if (destroyed === true) yield problem('destroyed', 'failing', 'The pool is partly destroyed. Run "ostraka destroy" again to finish');
+  if (detachedFrom !== undefined)
+    yield problem('detached', 'failing', `The pool is no longer at ${detachedFrom}. Run "ostraka unmount", and mount it again`);
   if (deadMount !== undefined)
     yield problem('daemon-dead', 'failing', `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`);
   if (open?.readOnlyReason !== undefined) yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);

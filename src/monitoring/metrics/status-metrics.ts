@@ -11,6 +11,7 @@ import { stateSet, type Scrape, type Series } from './scrape.js';
 const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
   'daemon-dead': 0,
   destroyed: 0,
+  detached: 0,
   'etcd-rolled-back': 0,
   'read-only': 0,
   'sync-failed': 0,

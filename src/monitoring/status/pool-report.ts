@@ -51,9 +51,10 @@ export interface ReportOptions {
   readonly pool: Pool;
   readonly name: string;
   readonly mountpoint: string | undefined;
+  readonly detachedFrom?: string | undefined;
   /** Without a mount: the verb of the command for which the pool is open. */
   readonly work?: string | undefined;
-  /** `ostraka serve` has opened the pool. */
+  /** The daemon keeps running without a mount. */
   readonly served?: boolean;
   readonly s3?: { readonly report: S3Report | null; readonly failure: OperatingError | undefined } | undefined;
   readonly audit?: { readonly dropped: number; readonly failure: OperatingError | undefined } | undefined;
@@ -107,6 +108,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     votersNeeded: votersNeeded(membership),
     stateFolder: state,
     deadMount: undefined,
+    detachedFrom: options.detachedFrom,
     open: {
       readOnlyReason: pool.readOnlyReason,
       syncFailure: pool.storage.syncFailure?.message,

@@ -29,6 +29,8 @@ export interface Caller {
   readonly datesContent?: boolean;
   /** True if a write carries pages that the kernel has already accepted from a program. Only fsync or close can then report an error. */
   readonly writesFromCache?: boolean;
+  /** True if the program waits for this write, and gets its error. The kernel may not have dated it, despite `datesContent`. */
+  readonly writesThrough?: boolean;
   /** Makes the kernel send an inode's dirty pages and drop its cache of the inode. `setattr` calls it before it locks an open file. */
   readonly flushKernel?: (ino: Ino) => Promise<void>;
   /** Labels of security modules for a new inode. They are stored in the transaction that creates it. */
@@ -185,6 +187,8 @@ export interface Namespace {
   openForWriting(ino: Ino): boolean;
   /** Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold changes that a lock refuses. */
   distrustsCache?(ino: Ino): boolean;
+  /** Returns true if the file that was just opened is empty, and one of its quotas has little room. */
+  startsNearQuota?(ino: Ino): boolean;
   /** True if a write would probably be refused now for lack of space. */
   readonly full: boolean;
   /** True while a replica is changing. A name that `lookup` does not find may then appear without a notification. */

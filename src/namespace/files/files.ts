@@ -190,7 +190,15 @@ export class Files {
   }
 
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
-    return this.#options.lockedFiles.write(this.#file(ino, handle), offset, data, caller);
+    const file = this.#file(ino, handle);
+    const { active } = file;
+    const written = this.#options.lockedFiles.write(file, offset, data, caller);
+    if (caller.writesThrough !== true || active.row.allocatedBytes >= active.row.size) return written;
+    // Only a commit finds out how much the writes into holes add, so the program waits for one if they may not fit.
+    return when(written, (bytes) => {
+      const pendingBytes = (active.current?.liveBytes() ?? 0) + (active.committing?.liveBytes() ?? 0);
+      return this.#options.writeBack.fitsQuota(active, pendingBytes) ? bytes : when(this.#commit(active), () => bytes);
+    });
   }
 
   #truncate(active: ActiveInode, size: number, caller: Caller, times: GivenTimes | 'now' | undefined): void {

@@ -57,6 +57,8 @@ export class ActiveInode {
   readers = 0;
   /** True while the unsaved data of an earlier daemon is written again. Nothing is committed until all of it is there. */
   restoring = false;
+  /** The kernel shows older times, because writes have bypassed its cache. */
+  staleTimes = false;
   /** True for an O_TMPFILE inode that has not had a name yet and may be given one. */
   linkable = false;
   /** The write buffer that takes new writes. */

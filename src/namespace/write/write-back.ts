@@ -28,7 +28,7 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Chunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
 import type { Caller, Ino } from '../api/namespace.js';
-import { dateWriteBuffer, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
+import { dateWriteBuffer, type GivenTimes, type ActiveInode, type OpenFile, attributesOf } from '../inodes/active-inode.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { Space } from '../content/space.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
@@ -148,7 +148,9 @@ export class WriteBack {
   #write(active: ActiveInode, offset: number, data: Uint8Array, caller: Caller, refused?: OperatingError): Awaitable<number> {
     const error = refused ?? this.#reserve(active, offset, offset + data.length);
     if (error !== undefined) {
-      this.refused(active, offset + data.length, error);
+      // The program learns that just this write failed, so the earlier ones stay. A file that is being replaced keeps its old content.
+      const failsAlone = caller.writesThrough === true && refused === undefined && cutBytes(active) === 0;
+      if (!failsAlone) this.refused(active, offset + data.length, error);
       throw error;
     }
     const writeBuffer = this.open(active);
@@ -156,7 +158,8 @@ export class WriteBack {
     const full = writeBuffer.write(offset, data);
     if (writeBuffer.size > size) this.changed(active);
     this.#options.unsaved.wrote(active, writeBuffer, offset, offset + data.length);
-    if (caller.datesContent !== true && !writeBuffer.mtimeGiven)
+    if (caller.writesThrough === true) this.#dateWrite(active, caller);
+    else if (caller.datesContent !== true && !writeBuffer.mtimeGiven)
       writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
     for (const chunk of full) this.#stageWindow(active, writeBuffer, chunk);
@@ -166,6 +169,14 @@ export class WriteBack {
       if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
       return data.length;
     });
+  }
+
+  /** A kernel that keeps the times itself shows ours only after the last close. A file that is written quickly is spared that jump. */
+  #dateWrite(active: ActiveInode, { datesContent = false }: Caller): void {
+    const now = this.#options.clock.now();
+    if (datesContent && Math.abs(now.seconds - attributesOf(active.row, active).mtime.seconds) <= 1) return;
+    active.staleTimes ||= datesContent;
+    this.redate(active, now);
   }
 
   /** Handles a refused write up to `end`. Neither the uncommitted writes before it nor later ones may commit without it. */
@@ -217,9 +228,17 @@ export class WriteBack {
    * @throws OperatingError EDQUOT
    */
   checkQuota(active: ActiveInode, bytes: number): void {
-    const { quotas, ownerQuotas } = this.#options.metadataStore;
-    const refusal = quotas.refusal(active.row.quota, bytes) ?? ownerQuotas.refusal(ownerQuotas.limiting(active.row), bytes);
+    const refusal = this.#quotaRefusal(active, bytes);
     if (refusal !== undefined) throw refusal;
+  }
+
+  fitsQuota(active: ActiveInode, bytes: number): boolean {
+    return this.#quotaRefusal(active, bytes) === undefined;
+  }
+
+  #quotaRefusal({ row }: ActiveInode, bytes: number): OperatingError | undefined {
+    const { quotas, ownerQuotas } = this.#options.metadataStore;
+    return (row.quota === 0 ? undefined : quotas.refusal(row.quota, bytes)) ?? ownerQuotas.refusal(ownerQuotas.limiting(row), bytes);
   }
 
   /**

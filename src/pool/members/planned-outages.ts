@@ -6,11 +6,12 @@
  * work when the pool has lost its quorum in the meantime, and can store nothing. A release that does not know the file uses the disks,
  * which is as safe as the return of any absent disk.
  */
-import { mkdir, open, readFile, rm } from 'node:fs/promises';
+import { mkdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Mutex } from '../../base/async/mutex.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { createTemporary } from '../../base/owned-files.js';
 import { renameDurably, syncFolder, type Folders, type PoolIdentity } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
 import type { DiskOpener, Identify } from '../../disk/identity/disk-opener.js';
@@ -123,7 +124,7 @@ export class PlannedOutages {
       return;
     }
     await mkdir(folder, { recursive: true });
-    const file = await open(`${this.#path}.new`, 'w');
+    const file = await createTemporary(`${this.#path}.new`, 0o666);
     try {
       await file.writeFile(ids.map((id) => `${id}\n`).join(''));
       await file.sync();

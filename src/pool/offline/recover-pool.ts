@@ -39,6 +39,7 @@ import { aboutView, writeFileDurably } from '../jobs/backup-job.js';
 import { namedFilesOfBlobs } from '../jobs/blob-paths.js';
 import { openPool, type PoolOptions } from '../open-pool.js';
 import { OptionalFeatures } from '../optional-features.js';
+import { refuseFilesOfRoot } from './pool-owner.js';
 import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 
@@ -126,6 +127,7 @@ export class Recovery {
     const { folders } = this.#options;
     await ensureFolder(folders.state, false);
     await this.#refuseOutages();
+    await refuseFilesOfRoot(folders, this.#options.definition);
     const opened = await this.#examineVoters();
     const warnings: string[] = [];
     const backup = await this.#chooseBackup(opened.survivor, warnings);

@@ -37,7 +37,18 @@ t.test('the disk of a directory', async (t) => {
     'auto.mount': '[Mount]\nWhere=/auto\n',
   });
   const mounts = Object.entries({ '/fat': 'exfat', '/': 'ext4', '/d1': 'xfs', '/auto': 'autofs' }).map(([mountpoint, type]) => {
-    return { id: '', mountpoint, type, device: type, source: '', flags: '' };
+    return {
+      id: '',
+      mountpoint,
+      type,
+      device: type,
+      source: '',
+      parentId: '0',
+      root: '/',
+      peerGroup: undefined,
+      isSlave: false,
+      flags: '',
+    };
   });
   const around = { mounts, configured: await configuredMountpoints(join(folder, 'fstab'), [folder]), disks: ['/d1/pool'] };
   for (const path of ['/my usb', '/my usb/nas', '/auto/nas']) t.throws(() => judgeDirectory(path, around, true), { code: 'ENXIO' });

@@ -24,10 +24,21 @@ t.test('the mount table: escapes, optional fields, what covers what', async (t) 
     '38 35 0:46 / /mnt/\xc3\xa4 rw shared:1 master:2 - fuse.ostraka a rw',
     'nonsense',
   ].join('\n');
+  const plain = { parentId: '35', root: '/', peerGroup: undefined, isSlave: false };
   t.same(parseMountTable(text), [
-    { id: '36', mountpoint: '/mnt1', device: '98:0', type: 'ext3', source: '/dev/root', flags: 'rw,noatime' },
-    { id: '37', mountpoint: '/mnt 1\\', device: '0:45', type: 'fuse.ostraka', source: 'a', flags: 'rw' },
-    { id: '38', mountpoint: '/mnt/ä', device: '0:46', type: 'fuse.ostraka', source: 'a', flags: 'rw' },
+    { ...plain, isSlave: true, id: '36', mountpoint: '/mnt1', device: '98:0', type: 'ext3', source: '/dev/root', flags: 'rw,noatime' },
+    { ...plain, id: '37', mountpoint: '/mnt 1\\', device: '0:45', type: 'fuse.ostraka', source: 'a', flags: 'rw' },
+    {
+      ...plain,
+      isSlave: true,
+      peerGroup: 'shared:1',
+      id: '38',
+      mountpoint: '/mnt/ä',
+      device: '0:46',
+      type: 'fuse.ostraka',
+      source: 'a',
+      flags: 'rw',
+    },
   ]);
 });
 

@@ -227,6 +227,7 @@ t.test('a copy replaces the replica in an order that a crash cannot tear', async
     two.calls.filter((call) => !call.startsWith('list')),
     [
       'open voter/replica.sqlite.new',
+      'open voter/replica.sqlite.new',
       'sync voter/replica.sqlite.new',
       'unlink voter/replica.sqlite',
       'unlink voter/replica.sqlite-journal',

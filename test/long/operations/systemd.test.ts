@@ -152,7 +152,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   const limits = (await container.run(['cat', `/proc/${first}/status`])).stdout;
   t.match(limits, /^NoNewPrivs:\t1$/m);
   t.match(limits, /^Seccomp:\t2$/m);
-  t.match(limits, /^CapBnd:\t0000000000200406$|^CapBnd:\t0000000001200406$/m);
+  t.match(limits, /^CapBnd:\t00000000002004c7$|^CapBnd:\t00000000012004c7$/m);
   const namespaces = await container.run(['readlink', `/proc/${first}/ns/mnt`, '/proc/1/ns/mnt']);
   const [daemons, hosts] = namespaces.stdout.trim().split('\n');
   t.equal(daemons, hosts, 'no mount namespace of its own');

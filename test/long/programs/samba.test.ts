@@ -136,6 +136,15 @@ t.test('a share on the mount', { skip }, async (t) => {
     t.ok((await readdir(share.place.at('share'))).includes('Ünïcode Näme.txt'));
   });
 
+  await t.test('a client learns of a full quota when it writes', { skip: place.pool === undefined }, async (t) => {
+    await mkdir(share.at('limited'));
+    await place.pool?.ostraka(['quota', 'set', share.at('limited'), '--bytes', '2M']);
+    await randomFile(place.beside('three'), 3 * MiB);
+    const { stdout, stderr } = await share.client('cd limited', 'put three');
+    t.match(stdout + stderr, /cli_push returned NT_STATUS_DISK_FULL/);
+    await rm(share.at('limited'), { recursive: true });
+  });
+
   await t.test('mkdir, rename, delete, links', async (t) => {
     went(t, await share.client('mkdir d', 'mkdir d\\e', 'cd d', 'put a one', 'rename one e\\two', 'hardlink e\\two three'));
     t.same([await readdir(share.at('d')), await readdir(share.at('d', 'e'))], [['e', 'three'], ['two']]);

@@ -1,10 +1,10 @@
 /** `ostraka recover`: makes a pool writable again after it has lost most of its voters, or a cluster after it has lost its etcd. */
-import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../../../base/async/descriptors.js';
 import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { createTemporary } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { Folders } from '../../../config/folders.js';
@@ -267,7 +267,8 @@ async function printLosses(
   );
   for (const path of listPath === undefined ? paths : paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
   if (listPath === undefined) return;
-  await writeFile(listPath, report.lostFiles.map((path) => `/${path}\n`).join(''), { mode: 0o600, encoding: 'latin1' });
+  const list = await createTemporary(listPath, 0o600);
+  await list.writeFile(report.lostFiles.map((path) => `/${path}\n`).join(''), 'latin1').finally(() => list.close());
   output.line(`All of them are listed in ${listPath}`);
 }
 

@@ -9,7 +9,7 @@ import type { Folders } from '../../../config/folders.js';
 import { mountOptionNames, parseMountOptions, mountOptionWarnings, splitMountOptions } from '../../../config/mount-options.js';
 import { readDefinition, definedPools, definitionPath, findDefinition } from '../../../config/pool-definition.js';
 import { BINDINGS } from '../../../frontend/api/mount.js';
-import { mountsAt } from '../../../frontend/fuse/mount-table.js';
+import { mountsAt, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
 import { becomeDaemon, launchDaemon, SERVE, type Launched } from '../../../process/launch.js';
 import { serviceManagerOf } from '../../../process/service-manager.js';
@@ -25,7 +25,7 @@ import { warnOfStart } from '../../shared/with-pool.js';
 export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
   takes: {
     ...POOL,
-    '<MOUNTPOINT>': 'an empty directory',
+    '<MOUNTPOINT>': 'a directory without files',
     '--foreground': 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services',
     '-o, --options <OPT,...>': { about: `mount options: ${mountOptionNames}`, collect: append, default: [] },
     '--binding <NAME>': `the FUSE binding: ${BINDINGS.join(', ')} (docs/start/mounting.md lists the limits of the latter)`,
@@ -158,7 +158,23 @@ async function refuseOverDisks(folders: Folders, path: string, physical: string)
   }
 }
 
-/** Requires an empty directory on which nothing is mounted. A dead daemon's mount is accepted, because the new daemon removes it. */
+/** A mount point with more directories than this is taken for one that is in use. */
+const EMPTY_DIRECTORIES_MAX = 10_000;
+
+/** Docker creates the directories of its volumes if they are missing. A mount hides nothing by covering those. */
+async function holdsFiles(path: string): Promise<boolean> {
+  if ((await mountTable()).some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)))) return true;
+  const directories = [path];
+  for (const directory of directories) {
+    const entries = await readdir(directory, { withFileTypes: true }).catch(directory === path ? undefined : ignoreFailure);
+    if (entries === undefined) return true;
+    for (const entry of entries)
+      if (!entry.isDirectory() || directories.push(join(directory, entry.name)) > EMPTY_DIRECTORIES_MAX) return true;
+  }
+  return false;
+}
+
+/** Requires a directory without files on which nothing is mounted. A dead daemon's mount is accepted, because the new daemon removes it. */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
   const mounted = (await mountsAt(path)).at(-1);
@@ -170,7 +186,7 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   const hint = 'Give an empty directory.';
   try {
     if (!(await stat(path)).isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
-    if (nonEmpty || (await readdir(path)).length === 0) return;
+    if (nonEmpty || !(await holdsFiles(path))) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT')
       throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${shellWord(path)}` });

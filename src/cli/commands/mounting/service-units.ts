@@ -32,6 +32,8 @@ export interface UnitOptions {
   readonly diskMounts: readonly string[];
   /** Some disks are S3 stores, so the pool needs the network. */
   readonly stores?: boolean;
+  /** The pool needs a directory that is mounted over NFS. */
+  readonly onNfs?: boolean;
   /** If the service is a node of a cluster: the pools of all partitions. */
   readonly partitions?: readonly string[] | undefined;
   /** The configuration and state directories. */
@@ -121,6 +123,18 @@ function mounts({ diskMounts, folders, mountpoint, stores }: UnitOptions): strin
   ];
 }
 
+const CONTAINER_ENGINES = ['docker', 'containerd', 'podman', 'podman-restart'];
+/** Distributions have different names for Samba's service. */
+const FILE_SERVERS = ['smbd', 'smb', 'nfs-ganesha'];
+
+/** Returns the services that start after the pool is mounted, and stop before it. Their sockets start too early to wait for it. */
+function laterServices({ mountpoint, stores, partitions, onNfs }: UnitOptions): string[] {
+  if (mountpoint === undefined) return [];
+  // A store or etcd may itself run in a container, and systemd starts the NFS server before it mounts anything over NFS.
+  const engines = stores === true || partitions !== undefined ? [] : CONTAINER_ENGINES;
+  return [...engines, ...FILE_SERVERS, ...(onNfs === true ? [] : ['nfs-server'])].map((name) => `${name}.service`);
+}
+
 export const assignment = (name: string, value: string): string => quoted(`${name}=${value}`);
 
 function environmentLines({ environment }: UnitOptions): string[] {
@@ -159,6 +173,8 @@ function hardening(user: boolean, network: boolean): string[] {
     'NoNewPrivileges=yes',
     '# Needed to mount, to access disks of any owner, to avoid deadlocks in memory reclaim, and to use the blocks reserved for root.',
     'CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_RESOURCE',
+    "# Needed to create the files of a user's pool for that user.",
+    'CapabilityBoundingSet=CAP_CHOWN CAP_SETUID CAP_SETGID',
     ...(network ? ['# Needed to serve S3 on a port below 1024.', 'CapabilityBoundingSet=CAP_NET_BIND_SERVICE'] : []),
     '# The thread that answers requests runs at a higher priority than the I/O threads.',
     `LimitNICE=-${DAEMON_NICE_STEPS}`,
@@ -191,6 +207,7 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
+    mountpoint !== undefined && ['# These would otherwise use the bare mount point.', `Before=${laterServices(options).join(' ')}`],
     options.partitions && ['# A node hands its partitions over while a local member of etcd still runs.', 'After=etcd.service'],
     !options.stores && '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
     '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
@@ -298,7 +315,8 @@ function timerText(options: UnitOptions): string {
 }
 
 /** Returns the fstab(5) line that mounts the pool at boot without a service. */
-export function fstabLine({ pool, mountpoint, mountOptions, diskMounts, key, stores }: UnitOptions): string {
+export function fstabLine(unit: UnitOptions): string {
+  const { pool, mountpoint, mountOptions, diskMounts, key, stores } = unit;
   assert(mountpoint !== undefined, 'a line of fstab has a mount point');
   const field = (text: string): string =>
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
@@ -312,6 +330,7 @@ export function fstabLine({ pool, mountpoint, mountOptions, diskMounts, key, sto
     'nofail',
     'x-systemd.mount-timeout=10min',
     ...after,
+    ...laterServices(unit).map((name) => `x-systemd.before=${name}`),
   ].join(',');
   return [pool, mountpoint, 'ostraka', options, '0', '0'].map(field).join(' ');
 }

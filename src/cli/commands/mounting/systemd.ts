@@ -11,7 +11,7 @@ import { ownUid, type Folders, exists } from '../../../config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../config/mount-options.js';
 import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
 import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
-import { mountTable } from '../../../frontend/fuse/mount-table.js';
+import { mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
 import { credentialName } from '../../keys/key-context.js';
 import { checkKeyFilePlace, pathToRemember, placesOf } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
@@ -139,7 +139,8 @@ async function unitOptions(
   const places = definition.members.map(({ directory }) => directory);
   const stores = places.some(isStoreAddress);
   const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
-  const [mounted, listed] = [new Set((await mountTable()).map((each) => each.mountpoint)), await fstab(physical)];
+  const table = await mountTable();
+  const [mounted, listed] = [new Set(table.map((each) => each.mountpoint)), await fstab(physical)];
   // The file system of the key is wanted like those of the disks.
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
   const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
@@ -159,6 +160,9 @@ async function unitOptions(
     command: ownCommand(),
     environment: unitEnvironment(context, stores),
     stores,
+    onNfs: [...[...disks, ...keyPlaces].map(({ path }) => path), ...behindLinks].some((path) =>
+      mountOf(table, path)?.type.startsWith('nfs'),
+    ),
     partitions: await partitionPools(folders, definition, mountpoint),
     scrubCalendar: scrubCalendar.trim(),
     user: ownUid() !== 0,

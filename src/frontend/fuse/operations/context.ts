@@ -8,6 +8,7 @@ import type { MountState } from '../session/mount-state.js';
 import type { Outbox } from '../session/outbox.js';
 import type { Priming } from '../cache/priming.js';
 import type { RequestMeters } from '../session/meters.js';
+import type { InitFlagName } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 import type { Retries } from '../session/retries.js';
 
@@ -36,6 +37,7 @@ export interface Context {
   setxattrExtended(): boolean;
   /** True if invalidating a name that is still correct is harmless (see `Negotiated.expiresNames`). */
   expiresNames(): boolean;
+  hasFlag(name: InitFlagName): boolean;
   /** Records that the namespace has started (positive) or finished (negative) writing this many bytes. */
   writing(bytes: number): void;
   /** Reports that a write-back to this inode failed, so that the kernel's cache of it must be dropped. */

@@ -1,12 +1,13 @@
 /** Operations on open files. */
 import { Buffer } from 'node:buffer';
+import { constants } from 'node:fs/promises';
 import { assert } from '../../../base/assert.js';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
-import { createsExclusively, opensWriteOnly } from '../../../namespace/api/modes.js';
-import type { Attributes, Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
+import { createsExclusively, opensWriteOnly, opensForWrite } from '../../../namespace/api/modes.js';
+import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { isControlInode } from '../session/control-directory.js';
@@ -35,14 +36,22 @@ import {
 } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
+/** Near a quota's limit, a new file bypasses the page cache, so that `write` itself fails. ../README.md explains why others do not. */
+function directNearQuota(context: Context, ino: Ino, flags: number): number {
+  if (!opensForWrite(flags) || context.namespace.startsNearQuota?.(ino) !== true) return 0;
+  const isCached = context.hasFlag('WRITEBACK_CACHE') && (flags & constants.O_DIRECT) === 0;
+  return isCached && (opensWriteOnly(flags) || context.hasFlag('DIRECT_IO_ALLOW_MMAP')) ? OpenReplyFlag.DIRECT_IO : 0;
+}
+
 /** Returns the flags that tell the kernel how to cache a file that is being opened. */
-function cachingOf(namespace: Namespace, ino: Ino, flags: number): number {
+function cachingOf(context: Context, ino: Ino, flags: number): number {
+  const { namespace } = context;
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless a lock has refused some.
   const kept = namespace.distrustsCache?.(ino) === true ? 0 : OpenReplyFlag.KEEP_CACHE;
   // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
   // Other descriptors keep the cache, which shared mappings need.
-  return opensWriteOnly(flags) && namespace.full ? kept | OpenReplyFlag.DIRECT_IO : kept;
+  return kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags));
 }
 
 /** The operations that create and release file handles. */
@@ -59,7 +68,7 @@ export function openOperations(context: Context): Map<number, Operation> {
           state.opened(handle, request.ino, flags, false, request.number());
           priming.opened(request.ino, handle, flags);
         }
-        encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(namespace, request.ino, flags));
+        encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino, flags));
       }),
     );
   }
@@ -101,8 +110,9 @@ export function openOperations(context: Context): Map<number, Operation> {
     return when(file, ({ attributes, handle }) => {
       state.opened(handle, attributes.ino, flags, unnamed, request.number());
       priming.created(attributes.ino);
+      const caching = OpenReplyFlag.KEEP_CACHE | directNearQuota(context, attributes.ino, flags);
       const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
-      encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, OpenReplyFlag.KEEP_CACHE);
+      encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, caching);
     });
   }
 
@@ -155,11 +165,15 @@ export function fileOperations(context: Context): Map<number, Operation> {
     return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
   }
 
-  function writeNow(request: Request, { handle, offset, flags, data }: WriteIn): Awaitable<void> {
+  function writeNow(request: Request, { handle, offset, flags, fileFlags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
     request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
+    request.writesThrough = !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);
     try {
       written = namespace.write(request.ino, handle, offset, data, request);
+      // The kernel sends no FSYNC after a write for which we have asked it to bypass its cache.
+      if (request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0)
+        written = when(written, (bytes) => when(namespace.fsync(request.ino, handle, false), () => bytes));
     } catch (thrown) {
       refused(request, flags, data.length, thrown);
       return;

@@ -187,6 +187,10 @@ export class ControlNamespace implements Namespace {
     return this.#below.distrustsCache?.(ino) === true;
   }
 
+  startsNearQuota(ino: Ino): boolean {
+    return this.#below.startsNearQuota?.(ino) === true;
+  }
+
   openForWriting(ino: Ino): boolean {
     return !isControlInode(ino) && this.#below.openForWriting(ino);
   }

@@ -226,6 +226,8 @@ export interface WriteIn {
   readonly handle: number;
   readonly offset: number;
   readonly flags: number;
+  /** The flags of the caller's descriptor. */
+  readonly fileFlags: number;
   /** A view. */
   readonly data: Buffer;
 }
@@ -233,7 +235,13 @@ export interface WriteIn {
 export function decodeWrite(request: Request): WriteIn {
   const bytes = request.u32(16);
   request.exactly(WRITE_IN_BYTES + bytes);
-  return { handle: request.u64(0), offset: request.place(8), flags: request.u32(20), data: request.view(WRITE_IN_BYTES, bytes) };
+  return {
+    handle: request.u64(0),
+    offset: request.place(8),
+    flags: request.u32(20),
+    fileFlags: request.u32(32),
+    data: request.view(WRITE_IN_BYTES, bytes),
+  };
 }
 
 /** RELEASE, RELEASEDIR, FLUSH: 24 bytes that begin with the handle. */

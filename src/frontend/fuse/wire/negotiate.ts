@@ -50,6 +50,7 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'SETXATTR_EXT',
   'INIT_EXT',
   'SECURITY_CTX',
+  'DIRECT_IO_ALLOW_MMAP',
 ]);
 
 /** On a mount whose files change elsewhere without notice, the kernel must not own their sizes, and attributes in listings expire at once. */
@@ -106,9 +107,14 @@ function agreed(minor: number, kernelMinor: number, names: readonly InitFlagName
   return { major: FUSE_MAJOR, minor, kernelMinor, names, left, setxattrExtended: names.includes('SETXATTR_EXT'), expiresNames };
 }
 
+/** The options of a mount that change its flags. See `MountOptions`. */
+export type FlagOptions = Readonly<Partial<Record<'uncached' | 'idMap' | 'writeThrough', boolean | undefined>>>;
+
 /** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
-export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, uncached = false): Negotiation {
-  const wanted = uncached ? WANTED_UNCACHED : WANTED;
+export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: FlagOptions = {}): Negotiation {
+  const wanted = new Set(options.uncached === true ? WANTED_UNCACHED : WANTED);
+  if (options.idMap === true) wanted.add('ALLOW_IDMAP');
+  if (options.writeThrough === true) wanted.delete('WRITEBACK_CACHE');
   if (offer.major > FUSE_MAJOR) return { kind: 'again' };
   if (offer.major < FUSE_MAJOR || offer.minor < FUSE_MINOR_MIN) return { kind: 'refused' };
   const minor = Math.min(offer.minor, minorMax);

@@ -8,6 +8,8 @@ import type { Caller, Ino, SecurityContext } from '../../../namespace/api/namesp
 import { IN_HEADER_BYTES, UNIQUE_RESENT } from './protocol.js';
 
 const TWO_32 = 2 ** 32;
+/** With ALLOW_IDMAP, a request that creates no inode has this uid and gid. No file has them, so the caller has no privileges. */
+const UNKNOWN_ID = TWO_32 - 1;
 const NONE: readonly SecurityContext[] = [];
 
 /** The header's fields stay valid, but the accessors for the body may be used only until the batch ends. */
@@ -28,8 +30,9 @@ export class Request implements Caller {
   brief = false;
   /** The caller's umask, for operations that create an inode. */
   umask = 0;
-  /** With the write-back cache the kernel sets the times of writes, including direct ones. */
-  readonly datesContent = true;
+  /** With the write-back cache the kernel sets the times of writes, including those with O_DIRECT. */
+  datesContent = true;
+  writesThrough = false;
   writesFromCache = false;
   /** The labels that security modules assign to a new inode. */
   contexts: readonly SecurityContext[] = NONE;
@@ -70,7 +73,7 @@ export class Request implements Caller {
 
   /** Checks the caller's supplementary groups in /proc, because the request carries only its primary group. */
   inGroup(gid: number): boolean {
-    return nativeIo().inGroupOf(this.pid, gid);
+    return this.uid !== UNKNOWN_ID && nativeIo().inGroupOf(this.pid, gid);
   }
 
   #at(offset: number, bytes: number): number {

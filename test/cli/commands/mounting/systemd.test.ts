@@ -11,6 +11,7 @@ import { checkScrubCalendar } from '../../../../src/cli/commands/mounting/system
 import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../../src/cli/commands/mounting/service-units.js';
 import { parseMountOptions } from '../../../../src/config/mount-options.js';
 import { TestPool, exists, mainProgram } from '../../../support/pool.js';
+import { run } from '../../../support/run.js';
 import { longOnly } from '../../../support/tier.js';
 
 const options: UnitOptions = {
@@ -24,6 +25,8 @@ const options: UnitOptions = {
   scrubCalendar: 'weekly',
   user: false,
 };
+
+const LATER = 'docker containerd podman podman-restart smbd smb nfs-ganesha nfs-server'.split(' ').map((name) => `${name}.service`);
 
 /** The values of a setting, in order. */
 function values(text: string, key: string): string[] {
@@ -83,6 +86,25 @@ t.test('units', async (t) => {
   t.same(values(user, 'WantedBy'), ['default.target']);
 });
 
+t.test('the pool starts before its users, unless it may need them', async (t) => {
+  const textOf = (more: Partial<UnitOptions>): string => unitsOf({ ...options, command: ['/bin/true'], ...more })[0]?.text ?? '';
+  t.same(values(textOf({}), 'Before'), [LATER.join(' ')]);
+  t.notMatch(textOf({ stores: true }), /docker/);
+  t.notMatch(textOf({ onNfs: true }), /nfs-server/);
+  t.same(values(textOf({ mountpoint: undefined }), 'Before'), []);
+  if (!(await exists('/usr/bin/systemd-analyze'))) return;
+  const service = (unit: string): string => `[Unit]\n${unit}\n[Service]\nExecStart=/bin/true\n`;
+  const cwd = t.testdir({
+    'pool.service': textOf({}),
+    'docker.socket': '[Socket]\nListenStream=/run/test.sock\n',
+    'docker.service': service('Requires=docker.socket\nAfter=network-online.target docker.socket containerd.service'),
+    'containerd.service': service('After=network.target local-fs.target'),
+    'nfs-server.service': service('DefaultDependencies=no\nAfter=local-fs.target network-online.target\nBefore=remote-fs.target'),
+    'all.target': `[Unit]\nWants=multi-user.target remote-fs.target pool.service ${LATER.join(' ')}\n`,
+  });
+  t.notMatch((await run('systemd-analyze', ['verify', '--man=no', './all.target'], { cwd })).stderr, /cycle/);
+});
+
 t.test('names and lines', async (t) => {
   for (const [path, unit] of [
     ['/mnt/a-b c/ü.x/.y', 'mnt-a\\x2db\\x20c-\\xc3\\xbc.x-.y.mount'],
@@ -93,7 +115,8 @@ t.test('names and lines', async (t) => {
     t.equal(mountUnitName(path), unit);
   t.equal(
     fstabLine(options),
-    'photos /srv/my\\040photos ostraka ro,noatime,nofail,x-systemd.mount-timeout=10min,x-systemd.after=/mnt/a,x-systemd.after=/mnt/b-c 0 0',
+    'photos /srv/my\\040photos ostraka ro,noatime,nofail,x-systemd.mount-timeout=10min,x-systemd.after=/mnt/a,x-systemd.after=/mnt/b-c' +
+      `${LATER.map((name) => `,x-systemd.before=${name}`).join('')} 0 0`,
   );
   const fstab = fstabEntries('# comment\nUUID=1 /  ext4 defaults 0 1\n\nLABEL=x\t/mnt/my\\040disk ext4 nofail,noatime 0 2\n');
   t.same(

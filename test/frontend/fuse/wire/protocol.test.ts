@@ -167,7 +167,7 @@ t.test('names are bytes', async (t) => {
 t.test('negotiation', async (t) => {
   const offer = { major: 7, minor: 45, maxReadaheadBytes: 131072, flags: 0xffffffff, flags2: 0xffffffff };
   const newest = negotiate(offer);
-  t.match(newest, { kind: 'agreed', reply: { major: 7, minor: 45, maxWriteBytes: 1 << 20, maxPages: 256, flags2: 1 } });
+  t.match(newest, { kind: 'agreed', reply: { major: 7, minor: 45, maxWriteBytes: 1 << 20, maxPages: 256, flags2: 0x11 } });
   const taken = newest.kind === 'agreed' ? newest.reply.flags : 0;
   t.equal(taken & (1 << 1), 0, 'POSIX locks stay with the kernel');
   t.equal(taken & (1 << 10), 0, 'BSD locks too');

@@ -1,0 +1,40 @@
+/** Opens a daemon's pool, and handles the failures whose cause is this machine: its system disk, or files that belong to root. */
+import { asOperatingError, OperatingError } from '../base/errors.js';
+import { MiB } from '../base/limits.js';
+import type { Folders } from '../config/folders.js';
+import { fileSystemState } from '../monitoring/health/probe.js';
+import { openMemoryReplica, removeMemoryReplica } from '../pool/memory-replica.js';
+import { refuseFilesOfRoot } from '../pool/offline/pool-owner.js';
+import { openPool, type PoolOptions } from '../pool/open-pool.js';
+import type { Pool } from '../pool/pool.js';
+
+/** SQLite does not always say why it cannot create its files. With less than this, the system disk is taken for the cause. */
+const FREE_BYTES_MIN = 1 * MiB;
+const FREE_INODES_MIN = 8;
+
+async function isSystemDiskError({ code, path }: OperatingError, folder: string): Promise<boolean> {
+  if (['ENOSPC', 'EDQUOT', 'EROFS'].includes(code) && path?.startsWith(folder) === true) return true;
+  const state = code === 'EBUSY' || code === 'ENXIO' ? undefined : await fileSystemState(folder);
+  return state !== undefined && (state.readOnly || state.freeBytes < FREE_BYTES_MIN || (state.freeInodes ?? Infinity) < FREE_INODES_MIN);
+}
+
+/** Works like `openPool`. A pool that is opened read-only does without the system disk if it has to. */
+export async function openLocalPool(folders: Folders, options: PoolOptions): Promise<Pool> {
+  const { definition, environment, log } = options;
+  if (definition.cluster !== undefined) return openPool(options);
+  try {
+    const pool = await openPool(options);
+    await removeMemoryReplica(folders, definition);
+    return pool;
+  } catch (thrown) {
+    const error = asOperatingError(thrown);
+    if (error.code !== 'EBUSY') await refuseFilesOfRoot(folders, definition);
+    if (!(await isSystemDiskError(error, folders.state))) throw error;
+    if (!options.readOnly) {
+      const hint = `${error.hint ?? ''} While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`.trim();
+      throw new OperatingError(error.code, error.message, { path: error.path, hint, cause: error });
+    }
+    log('warn', `the working replica is kept in shared memory: ${error.message}`);
+    return openPool({ ...options, environment: { ...environment, openWorkingReplica: () => openMemoryReplica(folders, options) } });
+  }
+}

@@ -1,0 +1,46 @@
+/**
+ * The working replica of a read-only pool whose system disk cannot hold it. It is beside the journal in shared memory, is encrypted like any
+ * other replica (I13), and is removed when the pool closes.
+ */
+import { rm } from 'node:fs/promises';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
+import type { Folders, PoolIdentity } from '../config/folders.js';
+import { sharedPath } from '../config/shared-files.js';
+import { SqliteWorkingReplica } from '../index/sqlite/sqlite-working.js';
+import { currentBootId } from '../index/sqlite/working-files.js';
+import type { DurableReplica } from '../quorum/api/state-machine.js';
+import type { PoolOptions } from './open-pool.js';
+
+/** Also frees the replica that a killed daemon has left. The caller holds the locks of the pool's disks. */
+export async function removeMemoryReplica(folders: Folders, pool: PoolIdentity): Promise<void> {
+  await sharedPath(folders, pool, 'working')
+    .then((directory) => rm(directory, { recursive: true, force: true }))
+    .catch(ignoreFailure);
+}
+
+export async function openMemoryReplica(folders: Folders, { definition, environment, log }: PoolOptions): Promise<SqliteWorkingReplica> {
+  const directory = await sharedPath(folders, definition, 'working');
+  class MemoryReplica extends SqliteWorkingReplica {
+    override async rebuildFrom(source: DurableReplica | undefined): Promise<void> {
+      await super.rebuildFrom(source).catch((cause: unknown) => {
+        if (asOperatingError(cause).code !== 'ENOSPC') throw cause;
+        const hint = 'Free space there, or set OSTRAKA_STATE_DIR to a directory on another disk.';
+        throw new OperatingError('ENOSPC', 'the index fits neither on the system disk nor in shared memory', {
+          path: directory,
+          hint,
+          cause,
+        });
+      });
+    }
+
+    override close(): Promise<void> {
+      return super.close().finally(() => removeMemoryReplica(folders, definition));
+    }
+  }
+  const replica = new MemoryReplica({ directory, bootId: await currentBootId(), clock: environment.clock, log, keys: environment.keys });
+  await replica.open().catch(async (error: unknown) => {
+    await replica.close();
+    throw error;
+  });
+  return replica;
+}
