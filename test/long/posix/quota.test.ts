@@ -39,6 +39,7 @@ t.test('bytes: df shows the limit, programs are told, what fits is intact', asyn
   t.not((await df(pool.mountpoint))[0], 20 * MiB, 'the rest of the pool is as large as it is');
 
   await writeFile(pool.at('other'), randomBytes(15 * MiB));
+  await writeFile(`${dir}/closed`, 'a');
   const copied = await program('cp', '--reflink=never', '--sparse=never', pool.at('other'), `${dir}/second`);
   t.not(copied.code, 0);
   t.match(copied.stderr, DENIED);
@@ -67,6 +68,8 @@ t.test('a program that keeps writing gets the error, long before it closes', asy
   const dir = pool.at('stream');
   await mkdir(dir);
   await pool.ostraka(['quota', 'set', dir, '--bytes', '8M']);
+  // Writes to a file that is not empty go through the kernel's cache.
+  await writeFile(`${dir}/endless`, 'a');
   // A gigabyte, with time for the kernel to write back.
   const script = `
 import os, sys, time
