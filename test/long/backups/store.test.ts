@@ -16,6 +16,9 @@ import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { describeTree, differences, digests, randomFile, sha256 } from '../../support/tree.js';
 
+// The bounds on memory are those of a small machine. A larger one has larger caches.
+process.env.OSTRAKA_MEMORY = '512MiB';
+
 const skip = lacksS3Program('minio');
 const minio = skip === false ? await TestStore.create(t, { kind: 'minio' }) : undefined;
 const store = (): TestStore => must(minio, 'MinIO');

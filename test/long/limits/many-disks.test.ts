@@ -10,6 +10,9 @@ import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests, randomFile, smallTree } from '../../support/tree.js';
 
+// The bounds on memory are those of a small machine. A larger one has larger caches.
+process.env.OSTRAKA_MEMORY = '512MiB';
+
 const MiB = 1024 ** 2;
 const DISKS = 64;
 const MEMORY_BYTES_MAX = 300 * MiB;

@@ -7,6 +7,9 @@ import t from 'tap';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
+// The bounds on memory are those of a small machine. A larger one has larger caches.
+process.env.OSTRAKA_MEMORY = '512MiB';
+
 const LIMIT_BYTES = 300 * 1024 ** 2;
 const SCRIPT = `
 import os, sys

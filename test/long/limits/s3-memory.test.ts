@@ -7,6 +7,9 @@ import { MiB } from '../../../src/base/limits.js';
 import { peakMemory } from '../../bench/s3/usage.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
+// The bounds on memory are those of a small machine. A larger one has larger caches.
+process.env.OSTRAKA_MEMORY = '512MiB';
+
 const LIMIT_BYTES = 600 * MiB;
 const DAEMON_LIMIT_BYTES = 450 * MiB;
 const Bucket = 'memory';
