@@ -61,18 +61,32 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Why the pool is not healthy, the worst problem first. */
       problems: ReadonlyArray<{
-        code: "daemon-dead" | "destroyed" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target";
+        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target";
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
       }>;
       /** How many more disks can fail without loss of data. It is absent while the pool is closed. */
       disks_may_fail?: number;
+      survival?: {
+        /** False before the first count of the blobs, or while a partition that stores some does not answer. All figures are then 0. */
+        known: boolean;
+        /** The blobs are being counted, and the figures may rise afterwards. */
+        counting: boolean;
+        /** How many more zones can fail without loss of data, or null if no disk has a zone. */
+        zones_may_fail: number | null;
+        /** All disks are on one device. The figures then count directories, and none covers the loss of that device. */
+        on_one_device: boolean;
+        /** The group of disks that was chosen for the voters. */
+        index_group?: string;
+      };
+      /** The space on the disks that no class can fill. Null if that is unknown. */
+      unusable_bytes?: number | null;
       /** Risks in the pool's layout, such as disks that share a device. They do not affect its health. */
       warnings: ReadonlyArray<string>;
       /** The messages of `problems`, followed by notes that do not affect health. */
       messages: ReadonlyArray<string>;
-      /** K+M of the class STANDARD or, while the pool is closed, the code with which it was created. */
+      /** K+M of the class STANDARD. For a closed pool, it is the code that this machine saw last. */
       code: string;
       encrypted?: boolean;
       recovery_undecided?: boolean;
@@ -123,6 +137,19 @@ export interface Operations {
           model: string | null;
           serial: string | null;
           smart: "passed" | "failing" | null;
+          readings?: {
+            /** Sectors that could not be read, and wait to be rewritten. */
+            pending_sectors: number | null;
+            reallocated_sectors: number | null;
+            uncorrectable_sectors: number | null;
+            /** Errors that the device could not correct, in its whole life. */
+            media_errors: number | null;
+            /** The used share of an SSD's rated endurance. It may exceed 100. */
+            wear_percent: number | null;
+            temperature_celsius: number | null;
+            /** The temperature that causes an alert. */
+            temperature_limit_celsius: number | null;
+          };
         } | null;
       }>;
       voters: ReadonlyArray<{
@@ -602,6 +629,21 @@ export interface Operations {
       };
       /** The settings that take effect at the next mount. */
       pending: ReadonlyArray<string>;
+      /** The defaults that depend on the daemon's memory. */
+      defaults?: {
+        durability?: "interval" | "close";
+        commitIntervalMs?: number;
+        readCacheBytes?: number;
+        uploadMemoryBytes?: number;
+        snapshotIntervalMs?: number;
+        snapshotKeep?: number;
+        auditBytes?: 0 | number;
+        storeTimeoutMs?: number;
+        compressionLevel?: number;
+        dedup?: boolean;
+        uploadExpiryDays?: number;
+      };
+      warnings?: ReadonlyArray<string>;
     };
   };
   /** Make everything durable that has reached the daemon. */
@@ -1025,11 +1067,13 @@ export interface Operations {
         error: string | null;
         /** The worst few. The status of the partition has all. */
         problems: ReadonlyArray<{
-          code: "daemon-dead" | "destroyed" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target";
+          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target";
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;
         }>;
+        /** How many more stores can fail without loss of data. */
+        disks_may_fail?: number | null;
         used_bytes: number | null;
         /** It is also null if the partition was never deduplicated. */
         dedup_saved_bytes: number | null;
@@ -1265,6 +1309,35 @@ export interface Operations {
       warnings: ReadonlyArray<string>;
     };
   };
+  /** Report the usable space that each sensible code would have with one more disk. */
+  'disk-preview': {
+    request: {
+      /** An empty directory of the server, or the address of a store. */
+      directory: string;
+      /** The default is null. */
+      zone?: string | null;
+      /** The group of disks, for storage classes. */
+      group?: string;
+    };
+    answer: {
+      codes: ReadonlyArray<{
+        code: string;
+        /** Null stands for all disks. */
+        group: string | null;
+        /** The pool or one of its classes has this code on these disks. */
+        chosen: boolean;
+        /** The size that df would show. */
+        usable_bytes: number;
+        /** The same without the new disk. Null unless the code is in use. */
+        usable_bytes_before: number | null;
+        /** An estimate of the room for new data, without a rebalance or a conversion. */
+        free_bytes: number;
+        /** The space on the disks that this code can never fill. */
+        unusable_bytes: number;
+      }>;
+      warnings: ReadonlyArray<string>;
+    };
+  };
   /** Start or cancel moving all shards off a disk. */
   'disk-drain': {
     request: {
@@ -1336,6 +1409,17 @@ export interface Operations {
       /** For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it. */
       gone: boolean;
       warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Move the voters to a group of disks. */
+  'index-place': {
+    request: {
+      /** A group of disks, or an empty text for all disks. */
+      group: string;
+    };
+    answer: {
+      group: string | null;
+      voters: ReadonlyArray<string>;
     };
   };
   /** Take a disk offline for planned work, and close its files. */
