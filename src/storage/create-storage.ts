@@ -34,6 +34,7 @@ import type {
   Storage,
   StoredBlob,
   SegmentFilter,
+  InspectionDepth,
 } from './api/storage.js';
 import type { BlobSource, RemoteContent } from './api/direct.js';
 import { sourceOf, storeFrom } from './direct/leases.js';
@@ -273,7 +274,7 @@ class BlobStorage implements Storage {
     return this.#runOn(location, () => this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes));
   }
 
-  inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]> {
+  inspect(location: Location, depth: InspectionDepth, shards?: readonly number[]): Promise<ShardDamage[]> {
     return this.#runOn(location, () => this.#inspector.inspect(location, depth, shards));
   }
 

@@ -25,7 +25,10 @@ t.test('a disk is moved away from a mounted pool', async (t) => {
   await pool.mount();
   await randomFile(pool.at('file'), 2 * MiB);
   await verb(pool, 'sync');
-  t.match(await verb(pool, 'heal', '--watch'), { code: 0, stdout: /1 blob is intact.*\nPool health: good\.\n$/ });
+  t.match(await verb(pool, 'heal', '--watch'), {
+    code: 0,
+    stdout: /1 blob is intact.*\n.*survives the loss of any 1 disk.*\nPool health: good\.\n$/,
+  });
   t.match(
     await verb(pool, 'status', '--check'),
     { code: 0, stdout: /health {2}good[^]*warning: these disks are on one file system/ },

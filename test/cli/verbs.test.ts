@@ -139,6 +139,7 @@ t.test('disk replace --watch: until the old disk is empty, also where something 
   await place.folders('run');
   const drains = ['waiting', 'running', 'done'];
   let healed = 'done';
+  const emptyDisks = [1];
   const nothing = {
     doneBytes: 0,
     totalBytes: 0,
@@ -152,7 +153,7 @@ t.test('disk replace --watch: until the old disk is empty, also where something 
     if (request.verb === 'status') return { disks: [{ number: 1, path: '/old', role: 'data', state: 'draining' }] };
     if (request.verb !== 'job') return { disk: { number: 7, path: '/new' }, warnings: [] };
     const state = request.kind === 'heal' ? healed : drains.shift();
-    return { job: { kind: request.kind, state, ...nothing } };
+    return { job: { kind: request.kind, state, ...nothing, result: { emptyDisks } } };
   });
   t.teardown(() => daemon.close());
   const replace = ['disk', 'replace', 'photos', '/old', '/new', '--watch'];
@@ -162,6 +163,9 @@ t.test('disk replace --watch: until the old disk is empty, also where something 
   drains.push('running', 'done');
   t.match(await place.ostraka(replace), { code: bad.code, stdout: '', stderr: /heal failed: disks are out/ });
   t.same(drains, []);
+  emptyDisks.pop();
+  drains.push('done');
+  t.match(await place.ostraka(replace), { code: 1, stderr: /before the disk was found empty/ }, 'the drain was cancelled');
 });
 
 t.test('settings', { skip: longOnly }, async (t) => {

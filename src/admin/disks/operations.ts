@@ -136,6 +136,9 @@ export const diskOperations = [
       if (pool.log.external !== undefined) throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
       const members = await prepare(host);
       await members.placeIndex(name);
+      const failure = await pool.services?.renewal.coverNow();
+      if (failure !== undefined)
+        throw new OperatingError(failure.code, `the voters have moved, but the other disks lack an index backup: ${failure.message}`);
       const voters = members.membership.members.filter(({ voter }) => voter);
       return { group: name || null, voters: voters.map((member) => answer(pool, member).disk.path) };
     },

@@ -134,20 +134,24 @@ export class Heal implements JobKind {
     const { index } = namespace.metadataStore;
     const files = await SegmentFiles.list({ ...this.#options, index });
     let sinceMs = clock.monotonicMs();
-    const counted = await countBlobs(
-      index,
-      clock,
-      disks,
-      (location) => files.gone(location),
-      async (blobs) => {
-        context.progress.message = `counting, ${plural(blobs, 'blob')} so far`;
-        await context.checkpoint();
-        await this.#pace.after(clock.monotonicMs() - sinceMs, 0, () => context.wanted());
-        sinceMs = clock.monotonicMs();
-      },
-    );
+    const pass = (): ReturnType<typeof countBlobs> =>
+      countBlobs(
+        index,
+        clock,
+        disks,
+        (location) => files.gone(location),
+        async (blobs) => {
+          context.progress.message = `counting, ${plural(blobs, 'blob')} so far`;
+          await context.checkpoint();
+          await this.#pace.after(clock.monotonicMs() - sinceMs, 0, () => context.wanted());
+          sinceMs = clock.monotonicMs();
+        },
+      );
+    const counted = await pass();
     files.counted();
-    return counted;
+    if (!(await files.findOutdated())) return counted;
+    const again = await pass();
+    return { ...again, recordedBlobs: counted.recordedBlobs + again.recordedBlobs };
   }
 
   /** Makes one pass over the table for each number of spare shards, the lowest first. */

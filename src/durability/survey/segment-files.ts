@@ -1,13 +1,14 @@
 /**
- * Finds shards whose segment file has disappeared, for example because fsck moved it or a person deleted it. It lists directories and reads
- * only the headers of suspect records; damage inside a file is left to scrub. Heal uses it while it counts all blobs. As a by-product it
- * learns how many bytes are live in each segment, which compaction needs.
+ * Finds shards whose segment file has disappeared, for example because fsck moved it or a person deleted it, and those that an
+ * outdated copy of a disk lacks. It lists directories and reads only a few headers; other damage inside a file is left to scrub. Heal uses it
+ * while it counts all blobs. As a by-product it learns how many bytes are live in each segment, which compaction needs.
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { crashOnBug } from '../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { segmentPath } from '../../storage/format/segment-format.js';
@@ -21,6 +22,8 @@ export interface SegmentFilesOptions {
   readonly log: Log;
 }
 
+/** The segments that were still growing when a disk was copied are among this many of the copy's newest. */
+const NEWEST_SEGMENTS = 32;
 const NONE: readonly number[] = [];
 
 /** A listing of the segment files on all online disks. */
@@ -28,11 +31,17 @@ export class SegmentFiles {
   readonly #options: SegmentFilesOptions;
   /** For each segment, the bytes of the records in it that belong to the blobs passed to `gone` so far. */
   readonly #listed: ReadonlyMap<DiskNumber, Map<SegmentId, number>>;
+  /** The last referenced record in each of the newest segments of the local disks. */
+  readonly #ends = new Map<DiskNumber, Map<SegmentId, { location: Location; shard: number; offset: number } | null>>();
   readonly #reported = new Set<string>();
 
   private constructor(options: SegmentFilesOptions, listed: ReadonlyMap<DiskNumber, Map<SegmentId, number>>) {
     this.#options = options;
     this.#listed = listed;
+    for (const { member } of options.disks.members().filter((each) => !isStoreAddress(each.member.directory))) {
+      const newest = [...(listed.get(member.number)?.keys() ?? [])].sort((a, b) => b - a).slice(0, NEWEST_SEGMENTS);
+      this.#ends.set(member.number, new Map(newest.map((segment) => [segment, null])));
+    }
   }
 
   /**
@@ -59,7 +68,9 @@ export class SegmentFiles {
   gone(location: Location): Awaitable<readonly number[]> {
     const recordBytes = recordBytesOf(location.bytes, location.k);
     let doubts: number[] | undefined;
-    location.shards.forEach(({ disk, segment }, shard) => {
+    location.shards.forEach(({ disk, segment, offset }, shard) => {
+      const end = this.#ends.get(disk)?.get(segment);
+      if (end !== undefined && offset > (end?.offset ?? -1)) this.#ends.get(disk)?.set(segment, { location, shard, offset });
       const segments = this.#listed.get(disk);
       const bytes = segments?.get(segment);
       if (bytes !== undefined) segments?.set(segment, bytes + recordBytes);
@@ -71,6 +82,19 @@ export class SegmentFiles {
   /** Passes the live bytes of each segment to storage. The caller calls it after `gone` has seen all blobs. */
   counted(): void {
     for (const [disk, segments] of this.#listed) this.#options.storage.expectNamed(disk, segments);
+  }
+
+  /** Call it after `counted`. Returns true if a segment ends too early. `gone` then examines all its records, in another pass. */
+  async findOutdated(): Promise<boolean> {
+    let found = false;
+    for (const [disk, ends] of this.#ends)
+      for (const [segment, end] of ends) {
+        const [damage] = end === null ? [] : await this.#options.storage.inspect(end.location, 'presence', [end.shard]);
+        if (damage?.code !== 'ENODATA') continue;
+        this.#listed.get(disk)?.delete(segment);
+        found = true;
+      }
+    return found;
   }
 
   /** Rechecks suspect shards, because a file may be newer than the listing and a blob may have moved since its row was read. */
@@ -89,6 +113,9 @@ export class SegmentFiles {
     const path = segmentPath(segment);
     if (this.#reported.has(`${disk}/${path}`)) return;
     this.#reported.add(`${disk}/${path}`);
-    this.#options.log('warn', `${path} is missing from disk ${disk}; heal will try to rebuild the shards that it held`, { disk, path });
+    this.#options.log('warn', `${path} is missing from disk ${disk}, wholly or in part; heal will try to rebuild the shards that it held`, {
+      disk,
+      path,
+    });
   }
 }

@@ -41,7 +41,7 @@ import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/kn
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
 import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost } from '../health/verdict.js';
 import { reportClasses } from './class-status.js';
-import type { Evidence } from './pool-survival.js';
+import { type Evidence, SYSTEM_DISK } from './pool-survival.js';
 import { reportQuotas } from './quota-usage.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 import { restoreNotes } from './restore-notes.js';
@@ -273,7 +273,8 @@ async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pic
   fileSystems.set(pool, known);
   for (const { report, fileSystem } of disks) if (fileSystem !== undefined) known.set(report.number, fileSystem);
   const placed = disks.map((disk) => ({ ...disk, number: disk.report.number, fileSystem: known.get(disk.report.number) }));
-  return { lost: placed.filter(isLost).map(({ number }) => number), shared: await sharingDevices(placed) };
+  const system = { number: SYSTEM_DISK, directory: '', zone: undefined, fileSystem: await pool.sealing?.shares.machine?.fileSystem?.() };
+  return { lost: placed.filter(isLost).map(({ number }) => number), shared: await sharingDevices([...placed, system]) };
 }
 
 function unavailableDisks(members: readonly SetMember[]): ReadonlySet<DiskNumber> {

@@ -13,6 +13,9 @@ import type { Survival, SurvivalDetails } from '../api/class-report.js';
 import type { DamagedBlobs } from '../health/known-damage.js';
 import type { ClassFacts } from '../health/verdict.js';
 
+/** In the groups of `Evidence.shared`, this number stands for the system disk, which has a share of the key for secrets. */
+export const SYSTEM_DISK = 0;
+
 export interface Evidence {
   /** The disks that may hold shards, and are unavailable. */
   readonly lost: readonly DiskNumber[];
@@ -40,14 +43,14 @@ export class PoolSurvival {
     const { features } = pool.namespace.metadataStore;
     const data = members.filter(({ role }) => role === 'data');
     this.#isOnOneDevice = data.length > 1 && evidence.shared.some((group) => data.every(({ number }) => group.includes(number)));
-    this.#domains = new FailureDomains(members, this.#isOnOneDevice ? [] : evidence.shared);
+    this.#domains = new FailureDomains([...members, { number: SYSTEM_DISK, zone: undefined }], this.#isOnOneDevice ? [] : evidence.shared);
     // In any other pool, every blob was written with the one code that the pool has ever had.
     const needsCount = features.has('classes') || features.has('loans') || pool.undecided;
     this.#isKnown = evidence.borrowedLack !== undefined && (!needsCount || evidence.counted !== undefined);
   }
 
   get index(): Survival {
-    const survives = this.#domains.survived([indexSpread(this.pool.diskSet.membership)]);
+    const survives = Math.min(this.#domains.survived([indexSpread(this.pool.diskSet.membership)]), this.#secrets(this.#domains, []));
     return { survives, survives_now: Math.min(survives, this.#indexNow(this.#domains)) };
   }
 
@@ -138,6 +141,21 @@ export class PoolSurvival {
     const online = log.voters().filter(({ state }) => state === 'online');
     const current = online.filter(({ syncedPosition }) => !log.writable || syncedPosition >= log.durablePosition);
     const missing = [...healthy.disks].filter((disk) => !online.some(({ number }) => number === disk));
-    return Math.min(domains.survived([healthy], missing), domains.survived([copiesOn(current)]));
+    return Math.min(
+      domains.survived([healthy], missing),
+      domains.survived([copiesOn(current)]),
+      this.#secrets(domains, this.evidence.lost),
+    );
+  }
+
+  /** The key for secrets needs two different shares. The system disk and the witnesses all have the same one. */
+  #secrets(domains: FailureDomains, lost: readonly DiskNumber[]): number {
+    const { sealing, diskSet } = this.pool;
+    if (sealing?.shares.machine === undefined || sealing.shares.keys.size === 0) return Infinity;
+    const data = diskSet.membership.members.filter(({ role }) => role === 'data');
+    const witnesses = diskSet.members().flatMap(({ member, disk }) => (member.role === 'witness' && disk !== undefined ? member : []));
+    return Math.max(
+      ...[{ number: SYSTEM_DISK }, ...witnesses].map((other) => domains.survived([copiesOn([...data, other], data.length)], lost)),
+    );
   }
 }

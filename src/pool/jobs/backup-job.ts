@@ -149,16 +149,17 @@ export class BackupJobs {
     return Math.min(this.#options.diskSet.membership.m + 1, this.#candidates().length);
   }
 
-  /** Whether the newest backup has fewer copies on the active disks than a new one would get. */
+  /** Whether the newest backup has fewer copies on the active disks, or on those without a vote, than a new one would get. */
   async lacksCopies(): Promise<boolean> {
     const { diskSet, clock } = this.#options;
     const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
     const copies = await backupCopies(disks, clock.now().seconds, this.cipher);
     const [newest] = copies;
     const active = this.#candidates();
-    return (
-      newest !== undefined && copies.filter(({ name, disk }) => name === newest.name && active.includes(disk)).length < this.#copiesWanted()
-    );
+    const others = active.filter((disk) => diskSet.members().some((each) => each.disk === disk && !each.member.voter));
+    const lacks = (some: readonly Disk[]): boolean =>
+      copies.filter(({ name, disk }) => name === newest?.name && some.includes(disk)).length < Math.min(some.length, this.#copiesWanted());
+    return newest !== undefined && (lacks(active) || lacks(others));
   }
 
   /**

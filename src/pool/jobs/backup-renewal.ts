@@ -80,14 +80,21 @@ export class BackupRenewal {
     });
   }
 
+  /** Gives the newest backup the copies that the present voters call for. Resolves with the error if that fails; it is then tried again. */
+  coverNow(): Promise<OperatingError | undefined> {
+    return this.#lock.enqueue(async () => ((await this.#cover()) ? undefined : this.failure));
+  }
+
+  async #cover(): Promise<boolean> {
+    return !(await this.#options.backups.lacksCopies()) || this.#attempt(true);
+  }
+
   async #round(): Promise<void> {
     const { namespace, backups, diskSet, clock } = this.#options;
     const nowMs = clock.monotonicMs();
     const { membership } = diskSet;
     // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
-    if (membership !== this.#counted && nowMs >= this.#notBeforeMs) {
-      if (!(await backups.lacksCopies()) || (await this.#attempt(true))) this.#counted = membership;
-    }
+    if (membership !== this.#counted && nowMs >= this.#notBeforeMs && (await this.#cover())) this.#counted = membership;
     if (!(await namespace.kept.any())) {
       this.#dueMs = this.failure = undefined;
       this.#releasedStamp = backups.completeStamp;

@@ -254,7 +254,7 @@ export interface Storage {
    * also verifies its content. Nothing is reported to `onDamage`.
    * @param shards limits the check to these shards
    */
-  inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]>;
+  inspect(location: Location, depth: InspectionDepth, shards?: readonly number[]): Promise<ShardDamage[]>;
   /**
    * Decodes all of an encoded blob, and returns the shards that have valid checksums but do not belong to the result. Damage that the
    * checksums reveal may be reported to `onDamage`. A plain blob of an unencrypted pool is not read.
@@ -318,3 +318,6 @@ export interface Storage {
 
 /** Chooses among the segments of one disk, which are in ascending order. */
 export type SegmentFilter = (segments: readonly SegmentId[]) => readonly SegmentId[];
+
+/** `presence` reports only the records that were never written: their header is blank, or beyond the end of the file. */
+export type InspectionDepth = 'presence' | 'headers' | 'frames';

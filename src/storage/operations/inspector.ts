@@ -29,7 +29,7 @@ import { SegmentWalk, type StrayBytes } from '../segments/scanner.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
 import { SEGMENT_HEADER_BYTES } from '../format/segment-format.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
-import type { RecordCursor, ScannedRecord, ScannedShard, ScannedStray, ScanOptions, ShardDamage } from '../api/storage.js';
+import type { RecordCursor, ScannedRecord, ScannedShard, ScannedStray, ScanOptions, ShardDamage, InspectionDepth } from '../api/storage.js';
 import { RECORD_HEADER_BYTES, SCAN_RANGE_BYTES, SCAN_VERIFIES_IN_FLIGHT_MAX } from '../limits.js';
 
 /** After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty. */
@@ -255,11 +255,7 @@ export class Inspector {
   }
 
   /** See `Storage.inspect`. */
-  async inspect(
-    location: Location,
-    depth: 'headers' | 'frames',
-    shards: readonly number[] = presentShards(location),
-  ): Promise<ShardDamage[]> {
+  async inspect(location: Location, depth: InspectionDepth, shards: readonly number[] = presentShards(location)): Promise<ShardDamage[]> {
     return this.#pool.pins.with(location.blob, async () => {
       const present = shards.filter((shard) => placeOf(location, shard).disk !== 0);
       const damage = await Promise.all(present.map((shard) => this.#inspectShard(location, shard, depth)));
@@ -267,7 +263,7 @@ export class Inspector {
     });
   }
 
-  async #inspectShard(location: Location, shard: number, depth: 'headers' | 'frames'): Promise<ShardDamage | undefined> {
+  async #inspectShard(location: Location, shard: number, depth: InspectionDepth): Promise<ShardDamage | undefined> {
     const { disk: number, segment, offset } = placeOf(location, shard);
     const { poolId, stripeIo, diskSet } = this.#pool.options;
     const diskSegments = this.#pool.segmentsOn(number);
@@ -280,6 +276,7 @@ export class Inspector {
       try {
         const record = shardRecord(poolId, location, shard, held.file);
         if (depth === 'headers') code = headerDamage(await held.file.read(offset, RECORD_HEADER_BYTES), record, geometry.shardBytes);
+        else if (depth === 'presence') code = (await held.file.read(offset, RECORD_HEADER_BYTES)).some(Boolean) ? undefined : 'ENODATA';
         else code = (await stripeIo.verify(geometry, [record]))[0]?.error.code;
       } finally {
         held.release();

@@ -121,7 +121,7 @@ t.test('files that were deleted behind the pool’s back: the count misses them,
     const medium = rig.pool.backend.medium(disk);
     for (const path of medium.paths().filter((name) => name.startsWith('segments/'))) {
       medium.unlink(path);
-      deleted.push(`${path} is missing from disk ${disk}; heal will try to rebuild the shards that it held`);
+      deleted.push(`${path} is missing from disk ${disk}, wholly or in part; heal will try to rebuild the shards that it held`);
     }
   }
   test.equal(await countEndangered(rig.index, systemClock), 0, 'no row says so yet');

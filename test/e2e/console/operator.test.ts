@@ -66,7 +66,7 @@ async function replacesDisk(t: Test, { pool }: ConsoleRig, page: Page): Promise<
   await mkdir(directory);
   await page.getByRole('button', { name: 'Replace disk', exact: true }).click();
   await health(page, 'Healthy');
-  await page.getByText('2 more may fail').waitFor();
+  await page.getByText('survives the loss of any 2 disks').waitFor();
   const status = await pool.status();
   t.equal(status.health, 'good');
   t.equal(status.disks.find(({ path }) => path === directory)?.state, 'online');

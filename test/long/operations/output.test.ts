@@ -157,7 +157,7 @@ t.test('the hints are true', async (t) => {
   t.notOk((await disks()).some(({ path }) => path === d2));
   await rename(d3, `${d3}.gone`);
   t.match(await ostraka('disk', 'remove', pool.name, d3, '--force'), `ostraka heal ${pool.name} --watch`);
-  t.match(await ostraka('heal', pool.name, '--watch'), /are intact.*\nPool health: good/);
+  t.match(await ostraka('heal', pool.name, '--watch'), /are intact.*\n.*survives[^]*\nPool health: good/);
 
   const file = await open(pool.at('open'), 'w');
   t.teardown(() => file.close().catch(() => undefined));

@@ -1,6 +1,6 @@
 /** Tests the figure of what a pool survives against every placement, and the index's rise and move on real directories. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, readdir, rm, stat } from 'node:fs/promises';
+import { cp, mkdir, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
@@ -9,6 +9,7 @@ import { followMembership } from '../../../src/config/pool-definition.js';
 import type { Member, Membership } from '../../../src/disk/identity/membership.js';
 import { reportClasses } from '../../../src/monitoring/status/class-status.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';
+import { SYSTEM_DISK } from '../../../src/monitoring/status/pool-survival.js';
 import { checkPlacement } from '../../../src/pool/members/index-protection.js';
 import { FailureDomains } from '../../../src/pool/members/survival.js';
 import { settledVoters } from '../../../src/pool/members/voter-placement.js';
@@ -95,7 +96,10 @@ t.test('a pool grows from one disk, moves its index, and loses its first disk', 
   t.equal((await reportClasses(pool, shared)).status.disks_may_fail, 0, 'two disks on one device');
 
   for (const name of ['d', 'e', 'f']) await add(name, 'ssd');
+  await pool.services?.renewal.coverNow();
   await ask(pool, { verb: 'index-place', group: 'ssd' });
+  const newest = async (disk: string): Promise<string> => (await readdir(join(disk, 'snapshots'))).sort().at(-1) ?? '';
+  t.ok((await newest(first)) > (await newest(`${first}-d`).catch(() => '')), 'the newest index backup is on a disk without a vote');
   t.same(votersOf(pool.diskSet.membership), [4, 5, 6]);
   const times = async (): Promise<number[]> =>
     Promise.all((await readdir(join(first, 'quorum'))).map(async (name) => (await stat(join(first, 'quorum', name))).mtimeMs));
@@ -107,4 +111,27 @@ t.test('a pool grows from one disk, moves its index, and loses its first disk', 
   await rm(first, { recursive: true });
   pool = await rig.open();
   t.ok(pool.log.writable && content.equals(await readFile(pool, 'old')));
+});
+
+t.test('heal finds what an outdated copy of a disk lacks, and secrets count too', async (t) => {
+  const rig = await PoolRig.create(t, 3);
+  let pool = await rig.open();
+  const [segments, copy] = [join(rig.disks()[0] ?? '', 'segments'), join(rig.root, 'copy')];
+  for (const name of ['a', 'b', 'c']) {
+    await writeFile(pool, name, randomBytes(300_000)).then(() => pool.namespace.syncAll());
+    if (name === 'a') await cp(segments, copy, { recursive: true });
+  }
+  await rig.close(pool);
+  await cp(copy, segments, { recursive: true });
+  pool = await rig.open();
+  await pool.jobs.start('heal');
+  await until('heal has ended', async () => !pool.jobs.isActive('heal'));
+  t.match(pool.jobs.history('heal').at(-1)?.result, { whole: true, healedBlobs: 2 });
+
+  await ask(pool, { verb: 'class-define', name: 'SAFE', code: '1+2' });
+  await pool.secrets.seal('a secret');
+  const survives = async (shared: number[][]) =>
+    (await reportClasses(pool, { lost: [], shared, counted: undefined, damaged: { endangered: 0, lost: 0, spare: new Map() } })).status
+      .index?.survives;
+  t.same([await survives([]), await survives([[SYSTEM_DISK, 1]])], [2, 1]);
 });

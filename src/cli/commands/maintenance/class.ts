@@ -60,6 +60,7 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
       output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
       if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
       const converting = change.converting && !change.created && (await followConversion(context, client, pool, watch ?? unmounted));
+      if (watch && (change.created || !change.converting)) await printSurvival(context, client);
       output.result({ ...change, converting });
     }),
   ),
@@ -94,6 +95,7 @@ A file keeps its class when it is renamed or linked.`,
       const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
       output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
       const converting = found.converting && (await followConversion(context, client, pool, watch ?? unmounted));
+      if (watch && !found.converting) await printSurvival(context, client);
       output.result({ path, class: found.class, converting });
     }),
   ),

@@ -201,6 +201,7 @@ that a disk holds for its former group is converted.`,
       const change = await client.request({ verb: 'class-group', group, disks });
       const which = change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
       output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
+      if (watch && !change.converting) await printSurvival(context, client);
       output.result({ ...change, converting: change.converting && (await followConversion(context, client, pool, watch ?? unmounted)) });
     });
   }),
