@@ -123,7 +123,12 @@ export class Daemon {
       ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#session.openState(recovered) }),
       membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
     };
-    const open = (): Promise<Pool> => openLocalPool(folders, { ...options, firstSettings: newPoolSettings, caches: ownCaches() });
+    const open = (): Promise<Pool> =>
+      openLocalPool(
+        folders,
+        { ...options, firstSettings: newPoolSettings, caches: ownCaches() },
+        { takesOver: this.#session.takesOver, workingFailed },
+      );
     const staysOpen = mountpoint !== undefined || this.#served;
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, staysOpen, open));
@@ -166,7 +171,7 @@ export class Daemon {
       control: (sent) => local({ ...table.parse(sent), ...ofPeer }),
     });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
-    await writePid(folders, definition.name).catch(readOnly ? ignoreFailure : undefined);
+    await writePid(folders, definition.name).catch(readOnly || this.#session.takesOver ? ignoreFailure : undefined);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)

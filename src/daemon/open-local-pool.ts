@@ -18,8 +18,13 @@ async function isSystemDiskError({ code, path }: OperatingError, folder: string)
   return state !== undefined && (state.readOnly || state.freeBytes < FREE_BYTES_MIN || (state.freeInodes ?? Infinity) < FREE_INODES_MIN);
 }
 
-/** Works like `openPool`. A pool that is opened read-only does without the system disk if it has to. */
-export async function openLocalPool(folders: Folders, options: PoolOptions): Promise<Pool> {
+interface Start {
+  readonly takesOver: boolean;
+  readonly workingFailed: ((error: OperatingError) => void) | undefined;
+}
+
+/** Works like `openPool`. A pool that is opened read-only, or for a mount that is waiting, does without the system disk if it has to. */
+export async function openLocalPool(folders: Folders, options: PoolOptions, { takesOver, workingFailed }: Start): Promise<Pool> {
   const { definition, environment, log } = options;
   if (definition.cluster !== undefined) return openPool(options);
   try {
@@ -30,11 +35,14 @@ export async function openLocalPool(folders: Folders, options: PoolOptions): Pro
     const error = asOperatingError(thrown);
     if (error.code !== 'EBUSY') await refuseFilesOfRoot(folders, definition);
     if (!(await isSystemDiskError(error, folders.state))) throw error;
-    if (!options.readOnly) {
+    if (!options.readOnly && !takesOver) {
       const hint = `${error.hint ?? ''} While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`.trim();
       throw new OperatingError(error.code, error.message, { path: error.path, hint, cause: error });
     }
     log('warn', `the working replica is kept in shared memory: ${error.message}`);
-    return openPool({ ...options, environment: { ...environment, openWorkingReplica: () => openMemoryReplica(folders, options) } });
+    return openPool({
+      ...options,
+      environment: { ...environment, openWorkingReplica: () => openMemoryReplica(folders, options, workingFailed) },
+    });
   }
 }

@@ -18,7 +18,11 @@ export async function removeMemoryReplica(folders: Folders, pool: PoolIdentity):
     .catch(ignoreFailure);
 }
 
-export async function openMemoryReplica(folders: Folders, { definition, environment, log }: PoolOptions): Promise<SqliteWorkingReplica> {
+export async function openMemoryReplica(
+  folders: Folders,
+  { definition, environment, log }: PoolOptions,
+  onFailed?: (error: OperatingError) => void,
+): Promise<SqliteWorkingReplica> {
   const directory = await sharedPath(folders, definition, 'working');
   class MemoryReplica extends SqliteWorkingReplica {
     override async rebuildFrom(source: DurableReplica | undefined): Promise<void> {
@@ -37,7 +41,14 @@ export async function openMemoryReplica(folders: Folders, { definition, environm
       return super.close().finally(() => removeMemoryReplica(folders, definition));
     }
   }
-  const replica = new MemoryReplica({ directory, bootId: await currentBootId(), clock: environment.clock, log, keys: environment.keys });
+  const replica = new MemoryReplica({
+    directory,
+    bootId: await currentBootId(),
+    clock: environment.clock,
+    log,
+    keys: environment.keys,
+    onFailed,
+  });
   await replica.open().catch(async (error: unknown) => {
     await replica.close();
     throw error;

@@ -385,8 +385,8 @@ export async function takeOverFuse(fd: number, options: MountOptions & { readonl
   const { mountpoint, state } = options;
   // The mount is not being served yet, so nothing may touch the mount point. A parent directory may have been renamed.
   const own = (await mountTable()).filter(({ type, source }) => type === MOUNT_TYPE && source === (options.source ?? MOUNT_SUBTYPE));
-  // Another user's pool may have the same name.
-  const renamed = own.length === 1 ? own[0] : undefined;
+  // Another user's pool may have the same name, and a bind mount of one directory may be all that is left.
+  const renamed = own.length === 1 && own[0]?.root === '/' ? own[0] : undefined;
   const mount = new FuseMount(mountpoint, own.findLast((entry) => entry.mountpoint === mountpoint) ?? renamed, fd, options);
   // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
   if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.requestResend(options.restore);

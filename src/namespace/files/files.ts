@@ -192,13 +192,19 @@ export class Files {
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
     const file = this.#file(ino, handle);
     const { active } = file;
-    const written = this.#options.lockedFiles.write(file, offset, data, caller);
-    if (caller.writesThrough !== true || active.row.allocatedBytes >= active.row.size) return written;
-    // Only a commit finds out how much the writes into holes add, so the program waits for one if they may not fit.
-    return when(written, (bytes) => {
-      const pendingBytes = (active.current?.liveBytes() ?? 0) + (active.committing?.liveBytes() ?? 0);
-      return this.#options.writeBack.fitsQuota(active, pendingBytes) ? bytes : when(this.#commit(active), () => bytes);
-    });
+    const { lockedFiles, writeBack } = this.#options;
+    if (caller.writesThrough !== true || active.row.allocatedBytes >= active.row.size) return lockedFiles.write(file, offset, data, caller);
+    const pendingBytes = (active.current?.liveBytes() ?? 0) + (active.committing?.liveBytes() ?? 0);
+    const isChecked = writeBack.isReplacing(active) || writeBack.fitsQuota(active, pendingBytes + data.length);
+    return isChecked ? lockedFiles.write(file, offset, data, caller) : this.#writeAlone(file, offset, Buffer.from(data), caller);
+  }
+
+  /** Only a commit finds out how much a write into a hole adds. One that may not fit gets a commit of its own, and fails alone. */
+  async #writeAlone(file: OpenFile, offset: number, data: Buffer, caller: Caller): Promise<number> {
+    await this.#commit(file.active);
+    const bytes = await this.#options.lockedFiles.write(file, offset, data, caller);
+    await this.#commit(file.active);
+    return bytes;
   }
 
   #truncate(active: ActiveInode, size: number, caller: Caller, times: GivenTimes | 'now' | undefined): void {

@@ -151,6 +151,10 @@ export class Ranges {
     if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     await this.#settle(source.active);
     this.#options.lockedFiles.checkChange(target.active);
+    // The whole range is new if it begins at the end of the target. All holes of the source may lie in it.
+    const { size: sourceBytes, allocatedBytes } = source.active.row;
+    const dataBytes = Math.min(bytes, sourceBytes - source.offset) - Math.max(0, sourceBytes - allocatedBytes);
+    if (target.offset >= target.active.size) this.#options.writeBack.checkReplacement(target.active, dataBytes);
     this.#changed(target.active, caller);
     await this.#settle(target.active);
     const { metadataStore, onPackable, writeBack } = this.#options;

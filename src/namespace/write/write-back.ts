@@ -149,7 +149,7 @@ export class WriteBack {
     const error = refused ?? this.#reserve(active, offset, offset + data.length);
     if (error !== undefined) {
       // The program learns that just this write failed, so the earlier ones stay. A file that is being replaced keeps its old content.
-      const failsAlone = caller.writesThrough === true && refused === undefined && cutBytes(active) === 0;
+      const failsAlone = caller.writesThrough === true && refused === undefined && !this.isReplacing(active);
       if (!failsAlone) this.refused(active, offset + data.length, error);
       throw error;
     }
@@ -230,6 +230,20 @@ export class WriteBack {
   checkQuota(active: ActiveInode, bytes: number): void {
     const refusal = this.#quotaRefusal(active, bytes);
     if (refusal !== undefined) throw refusal;
+  }
+
+  /** Whether the file has a truncation that a refusal would undo. */
+  isReplacing(active: ActiveInode): boolean {
+    return cutBytes(active) > 0;
+  }
+
+  /** Refuses new content of this size before the truncation that precedes it is committed. @throws OperatingError EDQUOT */
+  checkReplacement(active: ActiveInode, bytes: number): void {
+    const moreBytes = bytes - cutBytes(active);
+    const refusal = this.isReplacing(active) && moreBytes > 0 ? this.#quotaRefusal(active, moreBytes) : undefined;
+    if (refusal === undefined) return;
+    this.refused(active, active.size, refusal);
+    throw refusal;
   }
 
   fitsQuota(active: ActiveInode, bytes: number): boolean {

@@ -4,7 +4,7 @@ import { mkdir, open, readFile, rm, stat, utimes, writeFile } from 'node:fs/prom
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { shell } from '../../support/place.js';
-import { TestPool } from '../../support/pool.js';
+import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
 const EDQUOT = { message: /(-122|EDQUOT).*write/ };
@@ -35,7 +35,16 @@ t.test('a file whose size was set first', { skip }, async (t) => {
   await file.write(data);
   await t.rejects(file.write(data), EDQUOT);
   await file.close().catch(String);
+  t.ok(data.equals((await readFile(pool.at('owner/sized'))).subarray(0, data.length)), 'the write that fitted stays');
   await rm(pool.at('owner/sized'));
+});
+
+t.test('a copy within the pool that does not fit leaves the old file', async (t) => {
+  await writeFile(pool.at('large'), Buffer.concat([data, data]));
+  await writeFile(pool.at('directory/copy'), 'old');
+  await t.rejects(run('cp', [pool.at('large'), pool.at('directory/copy')]), /quota/);
+  await pool.unmount().then(() => pool.mount());
+  t.equal(await readFile(pool.at('directory/copy'), 'utf8'), 'old');
 });
 
 t.test('a new file can be mapped, and its writes are dated', async (t) => {
@@ -62,4 +71,13 @@ t.test('with writethrough, so does a write to an existing file', async (t) => {
   await t.rejects(file.write(data), EDQUOT);
   await file.close().catch(String);
   t.equal(await readFile(path, 'utf8'), 'Old', 'a file that could not be replaced keeps its content');
+});
+
+t.test('with writethrough, the cache does not keep the bytes of a refused write', async (t) => {
+  const file = await open(pool.at('directory/sized'), 'wx+');
+  await file.truncate(MiB);
+  await file.write(data);
+  await t.rejects(file.write(data), EDQUOT);
+  await file.close().catch(String);
+  await until('they read as zeros', async () => !(await readFile(pool.at('directory/sized'))).subarray(data.length).some(Boolean));
 });

@@ -29,6 +29,9 @@ t.test('a pool that is in use elsewhere', async (t) => {
   await mkdir(other);
   // Docker leaves such directories in a bare mount point.
   await mkdir(pool.at('apps/media'), { recursive: true });
+  await run('mount', ['--bind', pool.at('apps'), other]);
+  await t.rejects(pool.mount(), /is a bind mount of a directory that the pool would cover/);
+  await run('umount', [other]);
   await pool.mount('-o', 'noexec');
   await writeFile(pool.at('file'), 'content');
   const flags = async (): Promise<string[]> => (await mountsAt(pool.mountpoint)).map((mount) => mount.flags);

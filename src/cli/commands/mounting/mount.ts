@@ -1,6 +1,6 @@
 /** `ostraka mount` and `serve`: start the daemon of a pool. They return when it is usable or, in the foreground, when it exits. */
 import { readdir, stat } from 'node:fs/promises';
-import { join, resolve, sep } from 'node:path';
+import { join, relative, resolve, sep } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError, asOperatingError, ignoreFailure } from '../../../base/errors.js';
@@ -9,7 +9,7 @@ import type { Folders } from '../../../config/folders.js';
 import { mountOptionNames, parseMountOptions, mountOptionWarnings, splitMountOptions } from '../../../config/mount-options.js';
 import { readDefinition, definedPools, definitionPath, findDefinition } from '../../../config/pool-definition.js';
 import { BINDINGS } from '../../../frontend/api/mount.js';
-import { mountsAt, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { mountsAt, mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
 import { becomeDaemon, launchDaemon, SERVE, type Launched } from '../../../process/launch.js';
 import { serviceManagerOf } from '../../../process/service-manager.js';
@@ -174,6 +174,20 @@ async function holdsFiles(path: string): Promise<boolean> {
   return false;
 }
 
+/** A bind mount of a directory in the bare mount point would keep writing to the disk below the pool. */
+async function refuseBoundDirectories(path: string): Promise<void> {
+  const table = await mountTable();
+  const holder = mountOf(table, path);
+  if (holder === undefined) return;
+  const inside = join(holder.root, relative(holder.mountpoint, path), sep);
+  const bound = table.find(({ device, root }) => device === holder.device && root.startsWith(inside));
+  if (bound !== undefined)
+    throw new OperatingError('EBUSY', `${bound.mountpoint} is a bind mount of a directory that the pool would cover`, {
+      path,
+      hint: 'Unmount it, and bind it again after the pool is mounted.',
+    });
+}
+
 /** Requires a directory without files on which nothing is mounted. A dead daemon's mount is accepted, because the new daemon removes it. */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
@@ -186,7 +200,8 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   const hint = 'Give an empty directory.';
   try {
     if (!(await stat(path)).isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
-    if (nonEmpty || !(await holdsFiles(path))) return;
+    if (nonEmpty) return;
+    if (!(await holdsFiles(path))) return await refuseBoundDirectories(path);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT')
       throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${shellWord(path)}` });

@@ -199,7 +199,8 @@ export function fileOperations(context: Context): Map<number, Operation> {
   /** @throws the write's error, if the kernel is to receive it */
   function refused(request: Request, flags: number, length: number, thrown: unknown): void {
     const cached = (flags & WriteFlag.CACHE) !== 0;
-    if (cached) context.writebackFailed(request.ino);
+    // Without the write-back cache, the kernel still copies a write into its pages before it sends it.
+    if (cached || !request.datesContent) context.writebackFailed(request.ino);
     // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH returns the error.
     if (!cached || !(isErrno(thrown, 'EDQUOT') || isErrno(thrown, 'EPERM'))) throw thrown;
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
