@@ -346,7 +346,7 @@ export class ClusterNode {
       return !isChange(call) || operation.audit?.byLeader === true ? run() : this.#audited(call, run);
     }
     const ask: AskLeader = (partition, work) => this.#askLeader(partition, call, work);
-    if (operation.route === 'stores' && asked === 0) return changeStores(request, view, ask).finally(() => this.#updateDefinitions());
+    if (operation.route === 'stores') return changeStores(request, asked, view, ask).finally(() => this.#updateDefinitions());
     return ask((await partitionOf(call, buckets)) ?? asked, (leader) => leader.forward(request));
   }
 

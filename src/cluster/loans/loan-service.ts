@@ -1,8 +1,10 @@
-/** Connects the loans of a partition with those of the others, through the peer service `loans`. */
-import { asOperatingError } from '../../base/errors.js';
+/** Connects the loans of a partition with those of the others, through the peer service `loans`. It also carries their parity. */
+import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Code } from '../../base/values/code.js';
 import type { LoanService, OtherStores } from '../../namespace/api/loans.js';
 import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
+import { type ParityService, spreadParity } from '../partitions/shared-parity.js';
 import type { Peers } from '../peers/peers.js';
 import { partitionsOf } from '../registry/registry.js';
 import type { Leadership } from '../api/leadership.js';
@@ -11,7 +13,7 @@ import { proveLoss, type LostFileOptions } from '../../durability/recover/lost-f
 const LOAN_SERVICE = 'loans';
 
 export interface LoanServiceOptions {
-  readonly pool: Omit<LostFileOptions, 'clock'>;
+  readonly pool: Omit<LostFileOptions, 'clock'> & { readonly members?: ParityService | undefined };
   readonly leadership: Leadership;
   readonly stores: OtherStores & { close(): void };
   readonly peers: Peers;
@@ -32,7 +34,8 @@ export async function serveLoans({ pool, leadership, stores, peers, socketOf, lo
     stores,
     proveLoss: (location) => proveLoss(pool, location),
   });
-  const methods: LoanService = {
+  const methods: LoanService & ParityService = {
+    raiseParity: async (code) => (pool.members ?? refuse('EROFS', 'the partition is read-only')).raiseParity(code),
     origins: (blobs) => service.origins(blobs).finally(confirm),
     update: (request) => service.update(request).finally(confirm),
     lost: (borrower) => service.lost(borrower).finally(confirm),
@@ -48,8 +51,15 @@ export async function serveLoans({ pool, leadership, stores, peers, socketOf, lo
   };
   const server = await serveCalls(socketOf(LOAN_SERVICE), methods, log);
   loans.start();
+  const ownCode = (): Code | undefined => (pool.namespace.metadataStore.classes.areUsed ? pool.diskSet.membership : undefined);
+  const parity = new Caller<ParityService>(peers, LOAN_SERVICE);
+  const stopSpreading = spreadParity(peers, ownCode, async (to, code) =>
+    to === partition ? undefined : parity.call(to, 'raiseParity', code),
+  );
   return {
     async close() {
+      stopSpreading();
+      parity.close();
       await loans.close();
       await server.close();
       caller.close();

@@ -274,7 +274,12 @@ async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pic
   for (const { report, fileSystem } of disks) if (fileSystem !== undefined) known.set(report.number, fileSystem);
   const placed = disks.map((disk) => ({ ...disk, number: disk.report.number, fileSystem: known.get(disk.report.number) }));
   const system = { number: SYSTEM_DISK, directory: '', zone: undefined, fileSystem: await pool.sealing?.shares.machine?.fileSystem?.() };
-  return { lost: placed.filter(isLost).map(({ number }) => number), shared: await sharingDevices([...placed, system]) };
+  // A store that this partition has drained may still hold the blobs that it has borrowed.
+  const borrows = pool.namespace.metadataStore.features.has('loans');
+  return {
+    lost: placed.filter((disk) => isLost({ ...disk, emptied: disk.emptied && !borrows })).map(({ number }) => number),
+    shared: await sharingDevices([...placed, system]),
+  };
 }
 
 function unavailableDisks(members: readonly SetMember[]): ReadonlySet<DiskNumber> {

@@ -56,9 +56,9 @@ export function partitionAddress(address: string, partition: number, partitions:
   return subAddress(address, `partition-${partition}`, partitions);
 }
 
-/** Returns the address of a partition in the store in which partition 0 has the address `first`. */
-export function siblingAddress(first: string, partition: number): string {
-  return first.replace(/partition-0(?=\?|$)/, `partition-${partition}`);
+/** Returns the address of a partition in the store in which another has the address `other`. */
+export function siblingAddress(other: string, partition: number): string {
+  return other.replace(/partition-\d+(?=\?|$)/, `partition-${partition}`);
 }
 
 /** Returns false if the address is unused, or its creation was not finished. @throws OperatingError ENOTEMPTY if it holds other objects */

@@ -309,9 +309,14 @@ export class MembershipChanger {
     await changed(diskSet.membership);
   }
 
-  async #raiseParity(): Promise<void> {
+  /** Gives the index the parity of another partition, if that is higher. */
+  async raiseParity(code: Code): Promise<void> {
+    if (code.m > this.membership.m) await this.exclusively(() => this.#raiseParity(code));
+  }
+
+  async #raiseParity(...others: readonly Code[]): Promise<void> {
     const { classes, log } = this.#options;
-    const code = strongerCode(this.membership, classes.defined.all());
+    const code = strongerCode(this.membership, [...classes.defined.all(), ...others]);
     if (code === undefined) return;
     // STANDARD would otherwise take the new code at the next start.
     await classes.recordStandard();

@@ -4,6 +4,7 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
+import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import type { ClusterStatus } from '../../../src/monitoring/api/whole-cluster.js';
 import { FaultyProxy, s3Error } from '../../disk/s3/faulty-proxy.js';
 import { freePort, TestStore } from '../../disk/s3/test-store.js';
@@ -74,6 +75,12 @@ void t.test('a cluster survives every loss of stores that its status allows', { 
 
   await ostraka('class', 'define', SECOND, 'STANDARD', '--code', '2+2', '--watch');
   await claimsBecome('1,2');
+  await until(
+    'partition 0 follows',
+    async () => (await node.json<StatusReport>('status', CLUSTER)).index?.survives_now === 2,
+    LIMIT_MS,
+    1000,
+  );
   // The conversion that the move starts cannot write.
   for (const proxy of proxies)
     proxy.always = ({ method, url, forward }) =>
@@ -91,7 +98,7 @@ void t.test('a cluster survives every loss of stores that its status allows', { 
   await destroy(proxies.slice(1), '1,2');
 
   await ostraka('class', 'define', CLUSTER, 'STANDARD', '--code', '2+2', '--watch');
-  const { stdout } = await ostraka('disk', 'replace', CLUSTER, '4', spare, '--watch');
+  const { stdout } = await ostraka('disk', 'replace', SECOND, '4', spare, '--watch');
   t.match(stdout, /Disk 4 .* is empty/);
   t.match(await node.json('disk', 'remove', CLUSTER, '4'), { gone: true }, 'no partition has a shard left on it');
   for (const proxy of proxies.slice(4)) proxy.always = () => s3Error(404, 'NoSuchBucket');

@@ -111,6 +111,7 @@ Example:
       else if (waitsFor({ watch }, opened)) {
         await awaitEmpty(context, client, [answer.disk]);
         await printSurvival(context, client);
+        if (answer.disk.voter) output.line(`${name} is still a voter, so leave it connected until you have removed it.`);
         output.line(emptyText(pool, answer.disk));
       } else output.line(`${name} is being drained. Watch it with: ostraka disk drain ${pool} ${number} --watch`);
       output.result(answer);

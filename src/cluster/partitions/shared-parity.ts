@@ -1,0 +1,40 @@
+/**
+ * Gives the indexes of all partitions the parity of the strongest. Each partition needs the accounts of partition 0, and a recovery needs
+ * all partitions, so none survives more than the weakest index (I7).
+ */
+import { repeatEvery } from '../../base/async/repeater.js';
+import { ignoreFailure } from '../../base/errors.js';
+import type { Code } from '../../base/values/code.js';
+import type { Peers } from '../peers/peers.js';
+import { partitionsOf } from '../registry/registry.js';
+
+const POLL_MS = 1000;
+
+export interface ParityService {
+  /** Resolves when the partition's index has at least the parity of this code. */
+  raiseParity(code: Code): Promise<void>;
+}
+
+/**
+ * Tells every partition of this one's code, until each has confirmed it. Returns the function that stops this.
+ * @param ownCode returns undefined while the code is that of the whole cluster's creation
+ */
+export function spreadParity(
+  { view, clock }: Peers,
+  ownCode: () => Code | undefined,
+  tell: (partition: number, code: Code) => Promise<void>,
+): () => void {
+  /** The parity that each partition has confirmed, or is being told. */
+  const told = new Map<number, number>();
+  return repeatEvery(clock, POLL_MS, () => {
+    const { k = 0, m = 0 } = ownCode() ?? {};
+    for (const partition of partitionsOf(view).filter((each) => (told.get(each) ?? 0) < m)) {
+      told.set(partition, m);
+      tell(partition, { k, m }).catch((thrown: unknown) => {
+        // The cluster's status reports a partition that cannot be changed.
+        ignoreFailure(thrown);
+        told.delete(partition);
+      });
+    }
+  });
+}
