@@ -20,7 +20,7 @@ async function isSystemDiskError({ code, path }: OperatingError, folder: string)
 
 interface Start {
   readonly takesOver: boolean;
-  readonly workingFailed: ((error: OperatingError) => void) | undefined;
+  readonly workingFailed: (() => void) | undefined;
 }
 
 /** Works like `openPool`. A pool that is opened read-only, or for a mount that is waiting, does without the system disk if it has to. */

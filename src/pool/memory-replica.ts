@@ -21,7 +21,7 @@ export async function removeMemoryReplica(folders: Folders, pool: PoolIdentity):
 export async function openMemoryReplica(
   folders: Folders,
   { definition, environment, log }: PoolOptions,
-  onFailed?: (error: OperatingError) => void,
+  onFailed?: () => void,
 ): Promise<SqliteWorkingReplica> {
   const directory = await sharedPath(folders, definition, 'working');
   class MemoryReplica extends SqliteWorkingReplica {
