@@ -84,7 +84,8 @@ async function stopDaemon(folders: Folders, definition: PoolDefinition, pid: num
   try {
     // Another daemon may have taken its place.
     if (client === undefined || (await requestStatus(client)).daemon_pid !== pid) return;
-    await client.request({ verb: 'stop', lazy: false });
+    // A daemon that is open for a command refuses the request `stop`.
+    process.kill(pid, 'SIGTERM');
     await waitForExit(pid);
   } catch (error) {
     crashOnBug(error);
