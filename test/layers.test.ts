@@ -1,6 +1,6 @@
 /**
- * Checks the structure that src/README.md describes: imports point to lower layers and to earlier sub-folders, no files import each other
- * in a circle, and no folder is too large to survey. Imports of types count like any other.
+ * Checks the structure that src/README.md describes: imports point to lower layers and to earlier sub-folders, and no files import each other
+ * in a circle. Imports of types count like any other.
  */
 import t from 'tap';
 import { existsSync } from 'node:fs';
@@ -51,7 +51,7 @@ async function readImports(folder: string): Promise<Map<string, string[]>> {
   return imports;
 }
 
-const LOCAL = ['config', 'process', 'pool', 'monitoring', 'admin', 'node', 'daemon', 'cli', 'packaging'];
+const LOCAL = ['config', 'process', 'pool', 'backup', 'migration', 'targets', 'monitoring', 'admin', 'node', 'daemon', 'cli', 'packaging'];
 
 /** Packages and Node modules that only some services may use. */
 const owners: Readonly<Record<string, readonly string[]>> = {
@@ -62,7 +62,7 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   // packaging/ runs only at build time.
   'node:fs': ['base', 'index', ...LOCAL],
   'node:fs/promises': ['base', 'index', 'frontend', 'cluster', ...LOCAL],
-  'node:child_process': ['process', 'node', 'cli', 'packaging'],
+  'node:child_process': ['process', 'backup', 'node', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/.
   'node:crypto': ['base', 'frontend'],
   '@grpc/grpc-js': ['cluster'],

@@ -14,7 +14,7 @@ import { takeOverFuse } from '../frontend/fuse/mount.js';
 import type { MountState } from '../frontend/fuse/session/mount-state.js';
 import { removeWaitingMount } from '../frontend/fuse/stale-mount.js';
 import type { Mount } from '../frontend/api/mount.js';
-import type { NamespaceOptions } from '../namespace/options.js';
+import type { NamespaceOptions } from '../filesystem/options.js';
 import { controlFiles } from '../monitoring/status/control-files.js';
 import type { Folders } from '../config/folders.js';
 import type { MountOptions } from '../config/mount-options.js';

@@ -5,13 +5,13 @@ import type { Log } from '../base/log.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
 import type { AuditLog } from '../monitoring/audit/audit-log.js';
 import type { PartitionFront } from '../node/partition/front.js';
-import { BackupService } from '../pool/backups/backup-service.js';
-import { sentBases } from '../pool/backups/sent-bases.js';
+import { BackupService } from '../backup/backup-service.js';
+import { sentBases } from '../backup/sent-bases.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
-import { MigrationService } from '../pool/migration/migration-service.js';
+import { MigrationService } from '../migration/migration-service.js';
 import type { Pool } from '../pool/pool.js';
-import { TargetService } from '../pool/targets/target-service.js';
+import { TargetService } from '../targets/target-service.js';
 
 export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'>;
 

@@ -207,11 +207,11 @@ export const KEY_MOVE_DELAY_MS = 1000;
 /** The removed names that wait for that. After more removals, all escaped keys are tried. */
 export const FREED_NAMES_MAX = 4096;
 
-/** The inodes of which it is remembered whether they lie in a replica. Any other costs a read for each directory above it. */
-export const REPLICA_MEMBERS_MAX = 16_384;
-/** An S3 request waits this long for a changing replica, which is enough for most changes and below the timeouts of clients. */
-export const REPLICA_WAIT_MS = 5000;
-export const REPLICA_POLL_MS = 50;
+/** The inodes of which it is remembered whether they lie in a mirror. Any other costs a read for each directory above it. */
+export const MIRROR_MEMBERS_MAX = 16_384;
+/** An S3 request waits this long for a changing mirror, which is enough for most changes and below the timeouts of clients. */
+export const MIRROR_WAIT_MS = 5000;
+export const MIRROR_POLL_MS = 50;
 
 /** The storage classes of a pool. The free space of each is computed every second while data is written. */
 export const CLASSES_MAX = 32;
@@ -242,8 +242,8 @@ export const DEDUP_STALE_SHARE = 0.25;
 /** The shared blobs that are counted at one time for the saving, at about 100 bytes each. */
 export const DEDUP_COUNTED_BLOBS_MAX = 65_536;
 
-/** The replicas of a pool. All rows stay in memory. */
-export const REPLICAS_MAX = 1000;
+/** The mirrors of a pool. All rows stay in memory. */
+export const MIRRORS_MAX = 1000;
 
 /** The transfers that a pool receives at one time. Each holds two blobs in memory. */
 export const RECEIVERS_MAX = 4;

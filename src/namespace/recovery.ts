@@ -143,7 +143,7 @@ export async function clearDeadSessions(
     if (!isDead(() => decodeNumber(value))) continue;
     const ino = parseNumberKey(key);
     // The file is still open through the mount that was taken over.
-    if (activeInodes.get(ino) !== undefined || metadataStore.replicas.isSpool(ino)) continue;
+    if (activeInodes.get(ino) !== undefined || metadataStore.mirrors.isSpool(ino)) continue;
     if (await end(`unlinked inode ${ino}`, removeOrphan(metadataStore, activeInodes, ino))) orphans++;
     await clock.yield();
   }

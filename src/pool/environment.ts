@@ -29,7 +29,7 @@ import { ReplicaThreads } from '../index/sqlite/replica-threads.js';
 import { SqliteReplicaStore } from '../index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../index/sqlite/sqlite-working.js';
 import { currentBootId } from '../index/sqlite/working-files.js';
-import { createNamespace } from '../namespace/served-namespace.js';
+import { createNamespace } from '../filesystem/served-namespace.js';
 import type { Journal, OpenQuorumLog } from '../quorum/api/quorum-log.js';
 import type { ReplicaStore } from '../quorum/api/state-machine.js';
 import { openSharedJournal } from '../quorum/files/journal.js';

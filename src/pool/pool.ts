@@ -9,7 +9,7 @@ import type { DiskSet } from '../disk/disk-set.js';
 import type { PoolKeySlots } from '../disk/pool-key-slots.js';
 import type { TrafficMeter } from '../disk/traffic-meter.js';
 import type { IndexStore } from '../index/api/index-store.js';
-import type { PoolNamespace } from '../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../filesystem/pool-namespace.js';
 import type { QuorumLog } from '../quorum/api/quorum-log.js';
 import type { Storage } from '../storage/api/storage.js';
 import type { CheckJob } from './jobs/check-job.js';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { ControlClient } from '../../src/admin/socket/control-client.js';
-import { writeFileDurably } from '../../src/pool/jobs/backup-job.js';
+import { writeFileDurably } from '../../src/pool/jobs/index-backup-job.js';
 
 const NOBODY = 65_534;
 

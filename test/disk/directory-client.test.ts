@@ -12,7 +12,7 @@ import { HeldDirectory } from '../../src/disk/device/held-directory.js';
 import { DirectoryClient } from '../../src/disk/directory-client.js';
 import { DirectoryListing } from '../../src/disk/object/directory-listing.js';
 import type { ListOptions, ObjectClient } from '../../src/disk/object/object-client.js';
-import { noise } from '../replication/store/support.js';
+import { noise } from '../backup/repository/support.js';
 import { run } from '../support/run.js';
 import { ManualClock } from './manual-clock.js';
 

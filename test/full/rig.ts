@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import type { Ino } from '../../src/namespace/api/namespace.js';
 import type { Bucket } from '../../src/namespace/api/object-store.js';
 import { O_RDWR, pattern, root, type Pool } from '../namespace/fixture.js';
-import { md5, owner } from '../namespace/objects/fixture.js';
+import { md5, owner } from '../objects/fixture.js';
 import type { ServedRig } from '../frontend/s3/operations/fixture.js';
 
 /**

@@ -5,7 +5,7 @@ import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { must } from '../../src/base/assert.js';
 import { refuse } from '../../src/base/errors.js';
 import { ROUTES } from '../../src/frontend/s3/operations/routes.js';
-import { md5 } from '../namespace/objects/fixture.js';
+import { md5 } from '../objects/fixture.js';
 import { CONTENT, NEW_FILE, OLD_VERSION, simply, type Case, type Cases, type Need, type Place } from './rig.js';
 
 interface Name {
@@ -88,7 +88,7 @@ async function postForm(s3: S3, name: Name): Promise<void> {
 }
 
 /** Returns a case that sends a bucket's changes to a new target, whose ARN `send` gets. */
-function withTarget(kind: 'webhook' | 's3', send: (s3: S3, name: Name, arn: string) => Promise<unknown>): Cases {
+function withDestination(kind: 'webhook' | 's3', send: (s3: S3, name: Name, arn: string) => Promise<unknown>): Cases {
   const prepare = async (place: Place): Promise<() => unknown> => {
     const { name } = place.bucket;
     const unused = { address: '', access: '', generation: '', buckets: [], dropped: 0, failed: 0, backlogMax: 100 };
@@ -127,13 +127,13 @@ export const S3_CASES: Readonly<Record<string, Cases>> = {
   DeleteBucketCors: setting((s3, name) => s3.deleteBucketCors(name)),
   PutBucketWebsite: setting((s3, name) => s3.putBucketWebsite({ ...name, WebsiteConfiguration: { IndexDocument: { Suffix: 'a' } } })),
   DeleteBucketWebsite: setting((s3, name) => s3.deleteBucketWebsite(name)),
-  PutBucketNotificationConfiguration: withTarget('webhook', (s3, name, QueueArn) =>
+  PutBucketNotificationConfiguration: withDestination('webhook', (s3, name, QueueArn) =>
     s3.putBucketNotificationConfiguration({
       ...name,
       NotificationConfiguration: { QueueConfigurations: [{ QueueArn, Events: ['s3:ObjectCreated:*'] }] },
     }),
   ),
-  PutBucketReplication: withTarget('s3', (s3, name, Bucket) =>
+  PutBucketReplication: withDestination('s3', (s3, name, Bucket) =>
     s3.putBucketReplication({ ...name, ReplicationConfiguration: { Role: '', Rules: [{ Status: 'Enabled', Destination: { Bucket } }] } }),
   ),
   DeleteBucketReplication: setting((s3, name) => s3.deleteBucketReplication(name)),

@@ -1,10 +1,10 @@
 /** Reports of backups and replicas in each state, for the tests of what shows them. */
-import type { BackupReport, ReplicaReport } from '../../src/pool/backups/backup-report.js';
+import type { BackupReport, MirrorReport } from '../../src/backup/backup-report.js';
 
 /** @param now seconds since 1970 */
 export function sampleCopies(
   now: number,
-): Record<'good' | 'late' | 'running' | 'damaged', BackupReport> & Record<'whole' | 'stuck', ReplicaReport> {
+): Record<'good' | 'late' | 'running' | 'damaged', BackupReport> & Record<'whole' | 'stuck', MirrorReport> {
   const copied = (ago: number): BackupReport['last_good'] => ({
     at: now - ago,
     finished_at: now - ago + 5,
@@ -26,7 +26,7 @@ export function sampleCopies(
   };
   const failure = { at: now - 120, code: 'EIO', message: 'cannot read "secret.txt"' };
   const progress = { step: 'sending', done_bytes: 2 ** 30, total_bytes: 2 ** 32, fraction: 0.25, seconds_left: 180 } as const;
-  const whole: ReplicaReport = {
+  const whole: MirrorReport = {
     path: '/copies/office',
     source: null,
     state_at: now - 300,

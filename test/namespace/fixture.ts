@@ -9,9 +9,9 @@ import { MemoryWorkingReplica } from '../support/simulated/memory-replica.js';
 import { createIndexStore } from '../../src/index/log-index.js';
 import type { IndexStore, Range, Row } from '../../src/index/api/index-store.js';
 import type { Caller, Ino, Namespace } from '../../src/namespace/api/namespace.js';
-import type { NamespaceOptions } from '../../src/namespace/options.js';
-import type { PoolNamespace } from '../../src/namespace/pool-namespace.js';
-import { createNamespace } from '../../src/namespace/served-namespace.js';
+import type { NamespaceOptions } from '../../src/filesystem/options.js';
+import type { PoolNamespace } from '../../src/filesystem/pool-namespace.js';
+import { createNamespace } from '../../src/filesystem/served-namespace.js';
 import { FakeLog } from '../index/fake-log.js';
 import { MemoryStorage } from './memory-storage.js';
 

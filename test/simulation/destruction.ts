@@ -7,7 +7,7 @@ import { type Random, seededRandom } from '../../src/base/async/clock.js';
 import { asOperatingError, ignoreFailure } from '../../src/base/errors.js';
 import { KiB } from '../../src/base/limits.js';
 import type { ControlRequest } from '../../src/admin/operations.js';
-import { backupCopies } from '../../src/durability/recover/backup-order.js';
+import { backupCopies } from '../../src/durability/recover/index-backup-order.js';
 import { cipherFor } from '../../src/base/crypto/message-cipher.js';
 import { countDamagedBlobs } from '../../src/monitoring/health/known-damage.js';
 import { reportClasses } from '../../src/monitoring/status/class-status.js';

@@ -8,7 +8,7 @@ import { Calm } from './calm.js';
 import { AccountClient } from './clients/account-client.js';
 import { Client } from './clients/client.js';
 import { ObjectClient } from './clients/object-client.js';
-import { ReplicaClient } from './clients/replica-client.js';
+import { MirrorClient } from './clients/mirror-client.js';
 import { SnapshotClient } from './clients/snapshot-client.js';
 import { TargetClient } from './clients/target-client.js';
 import { VersionClient } from './clients/version-client.js';
@@ -29,7 +29,7 @@ const PATIENCE_MS = 100;
 const TAKEOVERS_MAX = 5;
 const READ_ALL_MS = 10 * 60_000;
 
-type OtherClient = AccountClient | ObjectClient | ReplicaClient | SnapshotClient | TargetClient | VersionClient;
+type OtherClient = AccountClient | ObjectClient | MirrorClient | SnapshotClient | TargetClient | VersionClient;
 
 export interface Result {
   /** Two runs of one history have the same. */
@@ -96,7 +96,7 @@ class Driver {
     const kinds = new Set(history.steps.map(({ kind }) => kind));
     if (kinds.has('accounts')) this.#others.push(new AccountClient(this.world, 'accounts'));
     if (kinds.has('objects')) this.#others.push(new ObjectClient(this.world, 'bucket'));
-    if (kinds.has('replicas')) this.#others.push(new ReplicaClient(this.world, 'replicas'));
+    if (kinds.has('replicas')) this.#others.push(new MirrorClient(this.world, 'replicas'));
     if (kinds.has('snapshots')) this.#others.push(new SnapshotClient(this.world, this.clients));
     if (kinds.has('targets')) this.#others.push(new TargetClient(this.world, 'targets'));
     if (kinds.has('versions')) this.#others.push(new VersionClient(this.world, history.bucket ?? 'versioned'));
@@ -115,7 +115,7 @@ class Driver {
     for (const step of this.history.steps) {
       await this.#step(step);
       this.#checkClients();
-      world.checkReplicas();
+      world.checkMirrors();
     }
     await this.#end();
     this.#checkClients();
@@ -167,7 +167,7 @@ class Driver {
       case 'objects':
         return this.#startOther(step, ObjectClient, (client, random) => client.start(random));
       case 'replicas':
-        return this.#startOther(step, ReplicaClient, (client, random) => client.start(random));
+        return this.#startOther(step, MirrorClient, (client, random) => client.start(random));
       case 'snapshots':
         return this.#startOther(step, SnapshotClient, (client, random) => client.start(step.operation, random));
       case 'targets':
@@ -255,7 +255,7 @@ class Driver {
     const { world } = this;
     const { log } = world.process ?? {};
     if (onceDurable === true && log !== undefined) await world.time.run(() => log.durablePosition >= log.head.position, PATIENCE_MS);
-    world.checkReplicas();
+    world.checkMirrors();
     if (world.process?.pool?.jobs.isActive('convert') === true) world.count('crashes during a conversion');
     if (world.process?.pool?.jobs.isActive('dedup') === true) world.count('dedup: crashes during a run');
     if (enclosure) this.faults.returnOld();

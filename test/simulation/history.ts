@@ -175,7 +175,7 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  const additions = [withVersions, withReplicas, withAccounts, withClasses, withEncoding, withBackups, withDedup, withTargets];
+  const additions = [withVersions, withReplicas, withAccounts, withClasses, withEncoding, withBackups, withDedup, withDestinations];
   return additions.reduce<History>((history, add) => add(history), { seed, shape, clients, steps: mixed, workers: seed % 2 === 0 });
 }
 
@@ -204,7 +204,7 @@ function withDedup(history: History): History {
 }
 
 /** In every fourth history, adds changes that go to targets. One comes just before each crash, and a few are followed by an hour. */
-function withTargets(history: History): History {
+function withDestinations(history: History): History {
   if (history.seed % 4 !== 2) return history;
   const random = seededRandom(Math.imul(history.seed, 0x1b873593) ^ 0x5be0cd19);
   const hourAt = history.seed % 64 === 18 ? random.below(history.steps.length) : -1;

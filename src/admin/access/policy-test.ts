@@ -9,7 +9,7 @@ import { actionNamed, targetOf, type Action } from '../../frontend/s3/policy/act
 import { NAME, resourceArn, roleArn, roleNamedBy } from '../../frontend/s3/policy/arns.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { parseConditionKey } from '../../frontend/s3/policy/keys.js';
-import { roleNamed, userNamed } from '../../namespace/accounts/references.js';
+import { roleNamed, userNamed } from '../../objects/accounts/references.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { User } from '../../namespace/api/accounts.js';
 import type { Bucket } from '../../namespace/api/object-store.js';

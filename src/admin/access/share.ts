@@ -7,9 +7,9 @@ import type { Identity } from '../../frontend/s3/api/caller.js';
 import { activeUser, Keyring } from '../../frontend/s3/auth/keyring.js';
 import { presignGet, type Signing } from '../../frontend/s3/auth/presign.js';
 import type { ConditionKey } from '../../frontend/s3/policy/keys.js';
-import { parseTarget, percentEncode, percentEncodePath } from '../../frontend/s3/protocol/target.js';
+import { parseRequestUri, percentEncode, percentEncodePath } from '../../frontend/s3/protocol/request-uri.js';
 import { openWebToken } from '../../frontend/s3/sso/web-token.js';
-import { keysOfUser, keyWithId, userNamed } from '../../namespace/accounts/references.js';
+import { keysOfUser, keyWithId, userNamed } from '../../objects/accounts/references.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { AccessKey, AccountView } from '../../namespace/api/accounts.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
@@ -73,7 +73,7 @@ function ownEndpoint({ endpoint, listen, cert, domain }: Server, warnings: strin
 }
 
 function pathOf(url: URL, { domain }: Server, { bucket, key }: Request): string {
-  const named = parseTarget('/', url.host, domain ?? undefined).bucket;
+  const named = parseRequestUri('/', url.host, domain ?? undefined).bucket;
   if (named !== '' && named !== bucket)
     throw new OperatingError('EINVAL', `the server takes the host ${url.hostname} for the bucket "${named}"`, {
       hint: 'Give another host with --endpoint.',

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
 import { looksLikeNumber } from '../../base/data/ids.js';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
-import { keyWithId, userNamed } from '../../namespace/accounts/references.js';
+import { keyWithId, userNamed } from '../../objects/accounts/references.js';
 import type { AccessKey, AccountEdit } from '../../namespace/api/accounts.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { pageFields, pageSchema, pageOf } from '../api/page.js';

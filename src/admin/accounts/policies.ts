@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { texts, text, about, flag } from '../../base/data/schemas.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
 import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
-import { groupNamed, noSuch, referrers, roleNamed, userNamed } from '../../namespace/accounts/references.js';
+import { groupNamed, noSuch, referrers, roleNamed, userNamed } from '../../objects/accounts/references.js';
 import type { AccountEdit, Accounts, AccountView } from '../../namespace/api/accounts.js';
 import { type Parsed, operation } from '../api/operation.js';
 import { type Page, pageOf, pageFields, pageSchema, nameOf } from '../api/page.js';

@@ -1,8 +1,8 @@
 /** Describes users, groups, roles, policies and access keys, as `--json` prints them. Times are seconds since 1970. */
 import * as v from 'valibot';
 import { text, about, flag, count, type Infer, texts } from '../../base/data/schemas.js';
-import { lostUser } from '../../namespace/accounts/account-store.js';
-import { hasPolicy, keysOfUser, referrers } from '../../namespace/accounts/references.js';
+import { lostUser } from '../../objects/accounts/account-store.js';
+import { hasPolicy, keysOfUser, referrers } from '../../objects/accounts/references.js';
 import type { AccessKey, AccountView, Group, Role, User } from '../../namespace/api/accounts.js';
 import type { Buckets } from '../../namespace/api/object-store.js';
 

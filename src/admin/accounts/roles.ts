@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { about, text, integer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { issuerName } from '../../frontend/s3/sso/issuers.js';
-import { roleNamed } from '../../namespace/accounts/references.js';
+import { roleNamed } from '../../objects/accounts/references.js';
 import type { AccountEdit, AccountView, Role } from '../../namespace/api/accounts.js';
 import { ROLE_SESSION_SECONDS } from '../../namespace/limits.js';
 import { type Parsed, operation } from '../api/operation.js';

@@ -18,13 +18,13 @@ import type * as Whole from '../../monitoring/api/whole-cluster.js';
 import type { AuditLog } from '../../monitoring/audit/audit-log.js';
 import type { Caller } from '../../monitoring/audit/caller.js';
 import type { ObjectStore } from '../../namespace/api/object-store.js';
-import type { BackupService } from '../../pool/backups/backup-service.js';
+import type { BackupService } from '../../backup/backup-service.js';
 import type { Schedule, ScheduleChange } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
 import type { LifecycleService } from '../../pool/lifecycle/lifecycle-service.js';
-import type { MigrationService } from '../../pool/migration/migration-service.js';
+import type { MigrationService } from '../../migration/migration-service.js';
 import type { Pool } from '../../pool/pool.js';
-import type { TargetService } from '../../pool/targets/target-service.js';
+import type { TargetService } from '../../targets/target-service.js';
 import type { Tasks } from './paged-task.js';
 
 export const stopProgressSchema = v.object({

@@ -3,9 +3,9 @@ import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import { credentialsSchema } from '../../pool/backups/definitions.js';
-import { isValidTarget } from '../../pool/backups/open-target.js';
-import { storeKeySchema } from '../../replication/store/api.js';
+import { credentialsSchema } from '../../backup/definitions.js';
+import { isValidDestination } from '../../backup/open-destination.js';
+import { storeKeySchema } from '../../backup/repository/api.js';
 import type { Host } from '../api/host.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
@@ -13,7 +13,7 @@ import { type TransferPage, transferPageSchema } from './transfer-task.js';
 /** The audit log records an address, so one that may contain a secret must not get that far. */
 export const address = about(
   '/DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL',
-  v.pipe(text, v.check(isValidTarget, 'the address is not valid')),
+  v.pipe(text, v.check(isValidDestination, 'the address is not valid')),
 );
 /** The daemon reads and writes a directory with its own rights, so every operation that takes an `address` needs this. */
 export const directoryScope = {

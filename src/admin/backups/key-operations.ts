@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { slotKeySchema } from '../../base/crypto/key-slot-format.js';
 import { about, flag, text } from '../../base/data/schemas.js';
 import { crashOnBug, refuse } from '../../base/errors.js';
-import { refuseSealed } from '../../pool/backups/open-target.js';
+import { refuseSealed } from '../../backup/open-destination.js';
 import { operation } from '../api/operation.js';
 import { needWritable } from './fields.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
@@ -47,7 +47,7 @@ export const keyOperations = [
     audit: { fields: ['name'], answer: ['old_key_opens'] },
     async run(host, { name, slotKey }, { connection }) {
       const { backups } = host;
-      const { changeStoreKey, optionsOf } = await import('./store-access.js');
+      const { changeRepositoryKey, optionsOf } = await import('./store-access.js');
       needWritable(host);
       return backups.perform(connection, (work) =>
         backups.change(name, work, async (backup) => {
@@ -55,7 +55,7 @@ export const keyOperations = [
           refuseSealed(target);
           if (target.key?.master === undefined)
             refuse('EINVAL', `the backup "${name}" has no key`, 'To encrypt it, add a backup with a key at a new address.');
-          const { slot, oldKeyOpens } = await changeStoreKey(optionsOf(host, target, work), target.key, slotKey, (key) =>
+          const { slot, oldKeyOpens } = await changeRepositoryKey(optionsOf(host, target, work), target.key, slotKey, (key) =>
             backups.definitions.put({ ...backup, target: { ...target, key } }),
           );
           return { recovery: recoveryOf(host, backup, slot), old_key_opens: oldKeyOpens };

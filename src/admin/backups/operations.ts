@@ -1,11 +1,11 @@
-/** The operations on backups, replicas and streams. */
+/** The operations on backups, mirrors and streams. */
 import * as v from 'valibot';
 import { about, count, flag, integer, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { copiesReportSchema } from '../../pool/backups/backup-report.js';
-import { keepSchema } from '../../pool/backups/definitions.js';
-import { pointReportSchema } from '../../pool/backups/results.js';
-import { stored } from '../../pool/backups/site.js';
+import { copiesReportSchema } from '../../backup/backup-report.js';
+import { keepSchema } from '../../backup/definitions.js';
+import { pointReportSchema } from '../../backup/results.js';
+import { stored } from '../../backup/site.js';
 import { operation } from '../api/operation.js';
 import { namesOf, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
@@ -16,7 +16,7 @@ import { bytes, exchangedSchema, TransferTask } from './transfer-task.js';
 /** The points of one answer. Their longest names fit in a line. */
 const POINTS_MAX = 2000;
 
-const streams = () => import('../../pool/backups/streams.js');
+const streams = () => import('../../backup/streams.js');
 
 const definitionOperations = [
   operation({
@@ -52,7 +52,9 @@ const definitionOperations = [
     answer: v.object({ items: v.array(pointReportSchema), next: about('The `from` of the next page.', v.nullable(count)) }),
     async run({ backups }, { name, from }, { connection }) {
       const { target, damage } = await backups.definitions.get(name);
-      const all = await backups.perform(connection, (work) => backups.withTarget(target, undefined, work, (opened) => opened.points()));
+      const all = await backups.perform(connection, (work) =>
+        backups.withDestination(target, undefined, work, (opened) => opened.points()),
+      );
       const items = all.slice(from, from + POINTS_MAX).map((each) => ({ ...each, damaged: damage?.points.includes(each.point) === true }));
       return { items, next: all.length > from + POINTS_MAX ? from + POINTS_MAX : null };
     },
@@ -117,7 +119,7 @@ const transferOperations = [
     request: { path },
     answer: v.object({ held: about('The buckets whose lifecycle rules now wait for `lifecycle-confirm`.', v.optional(v.array(text))) }),
     audit: { fields: ['path'] },
-    run: ({ pool }, request) => pool.namespace.replicas.promote(stored(namesOf(request.path))).then((held) => ({ held })),
+    run: ({ pool }, request) => pool.namespace.mirrors.promote(stored(namesOf(request.path))).then((held) => ({ held })),
   }),
   operation({
     name: 'receive-abort',
@@ -127,7 +129,7 @@ const transferOperations = [
     request: { into: path },
     answer: v.object({ aborted: about('False if there was none.', flag) }),
     audit: { fields: ['into'], answer: ['aborted'] },
-    run: async ({ pool }, { into }) => ({ aborted: await pool.namespace.replicas.abort(stored(namesOf(into))) }),
+    run: async ({ pool }, { into }) => ({ aborted: await pool.namespace.mirrors.abort(stored(namesOf(into))) }),
   }),
   operation({
     name: 'receive-token',
@@ -199,7 +201,7 @@ const streamOperations = [
     audit: { fields: ['pool', 'into', 'keep', 'accounts', 'client'], answer: ['outcome'] },
     async run(host, request, { connection }) {
       const options = { ...request, confinedTo: request.into === undefined ? undefined : namesOf(request.into) };
-      const { ServedSession } = await import('../../pool/backups/serve.js');
+      const { ServedSession } = await import('../../backup/serve.js');
       return TransferTask.begin(host, connection, async (work, pipes) => ({
         served: await new ServedSession(host.backups.site, options, pipes, work).run(),
       }));

@@ -4,8 +4,8 @@ import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, type Infer, text } from '../../base/data/schemas.js';
 import { connectionVariables } from '../../config/connection-variables.js';
 import { parseStoreAddress } from '../../disk/s3/address.js';
-import type { Backup, TargetAccess } from '../../pool/backups/definitions.js';
-import { shown } from '../../pool/backups/site.js';
+import type { Backup, DestinationAccess } from '../../backup/definitions.js';
+import { shown } from '../../backup/site.js';
 import type { Host } from '../api/host.js';
 
 export const recoverySchema = v.object({
@@ -21,7 +21,7 @@ export const recoverySchema = v.object({
 });
 export type Recovery = Infer<typeof recoverySchema>;
 
-export function neededVariables({ address, credentials }: TargetAccess, environment: NodeJS.ProcessEnv): Recovery['variables'] {
+export function neededVariables({ address, credentials }: DestinationAccess, environment: NodeJS.ProcessEnv): Recovery['variables'] {
   if (!address.startsWith('s3://')) return [];
   const { profile, ca, endpoint = 'https:' } = parseStoreAddress(address);
   const usesKeys = credentials === undefined && profile === undefined && Boolean(environment.AWS_SECRET_ACCESS_KEY);

@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { normaliseTarget } from '../../pool/backups/open-target.js';
-import type { Definer } from '../../pool/backups/restored-definitions.js';
+import { normaliseDestination } from '../../backup/open-destination.js';
+import type { Definer } from '../../backup/restored-definitions.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
-import { parseAccess } from '../../pool/targets/access.js';
+import { parseAccess } from '../../targets/access.js';
 import { membersOf } from '../api/members.js';
 import { operation } from '../api/operation.js';
 import { SECONDS_MAX } from '../limits.js';
@@ -35,7 +35,7 @@ export const restoreOperations = [
       const { name, address: from } = request;
       if ((name === undefined) === (from === undefined)) refuse('EINVAL', 'the request needs either "name" or "address"');
       const backup = name === undefined ? undefined : await backups.definitions.get(name);
-      const access = backup?.target ?? { ...request, address: normaliseTarget(from ?? '') };
+      const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
       const own = backup !== undefined && request.source === undefined && { source: backups.site.id, lastState: backup.lastState };
       const definer: Definer = {
         defineClass: async (wanted) => {
@@ -55,7 +55,7 @@ export const restoreOperations = [
         exact: request.exact === true,
         definer,
       };
-      const { restore } = await import('../../pool/backups/restore.js');
+      const { restore } = await import('../../backup/restore.js');
       return TransferTask.begin(host, connection, async (work) => ({
         received: await backups.readFrom(access, request.limit, work, (target) => restore(backups.site, target, options, work)),
       }));

@@ -3,12 +3,12 @@ import * as v from 'valibot';
 import { about, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import { backupReportSchema } from '../../pool/backups/backup-report.js';
-import { keepSchema } from '../../pool/backups/definitions.js';
-import { normaliseTarget, targetsOverlap } from '../../pool/backups/open-target.js';
-import { formatKeep, parseKeep } from '../../pool/backups/retention.js';
-import { isSshAddress } from '../../replication/ssh/address.js';
-import { storeHeaderSchema } from '../../replication/store/api.js';
+import { backupReportSchema } from '../../backup/backup-report.js';
+import { keepSchema } from '../../backup/definitions.js';
+import { normaliseDestination, targetsOverlap } from '../../backup/open-destination.js';
+import { formatKeep, parseKeep } from '../../backup/retention.js';
+import { isSshAddress } from '../../backup/ssh/address.js';
+import { storeHeaderSchema } from '../../backup/repository/api.js';
 import { always, operation } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
@@ -30,7 +30,7 @@ export const setUpOperations = [
     audit: { fields: ['address'], when: always },
     async run(host, request, { connection }) {
       const { backups } = host;
-      const access = { ...request, address: normaliseTarget(request.address) };
+      const access = { ...request, address: normaliseDestination(request.address) };
       const isDirectory = isDirectoryAddress(access.address);
       if (isDirectory) await backups.perform(connection, ({ signal }) => reachDirectory(host, access.address, signal));
       const header = await backups
@@ -70,7 +70,7 @@ export const setUpOperations = [
     async run(host, request, { connection }) {
       const { backups, pool } = host;
       const { name, header, every, keep, accounts, expireOthers, replace } = request;
-      const target = { address: normaliseTarget(request.address), key: request.key, credentials: request.credentials };
+      const target = { address: normaliseDestination(request.address), key: request.key, credentials: request.credentials };
       needWritable(host);
       if (isSshAddress(target.address) && (target.key ?? target.credentials ?? header) !== undefined)
         refuse('EINVAL', 'only a store has keys');

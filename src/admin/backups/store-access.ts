@@ -3,20 +3,20 @@ import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import type { TargetAccess } from '../../pool/backups/definitions.js';
-import type { Work } from '../../pool/backups/site.js';
-import { storeOptions } from '../../pool/backups/store-target.js';
-import type { StoreHeader, StoreOptions } from '../../replication/store/api.js';
-import { openStore, readCurrentSlot, storeRisks } from '../../replication/store/open-store.js';
+import type { DestinationAccess } from '../../backup/definitions.js';
+import type { Work } from '../../backup/site.js';
+import { storeOptions } from '../../backup/repository-destination.js';
+import type { RepositoryHeader, RepositoryOptions } from '../../backup/repository/api.js';
+import { openRepository, readCurrentSlot, storeRisks } from '../../backup/repository/open-repository.js';
 import type { Host } from '../api/host.js';
 import { checkDirectory } from './directory-place.js';
 
-export { changeStoreKey, readCurrentSlot } from '../../replication/store/open-store.js';
+export { changeRepositoryKey, readCurrentSlot } from '../../backup/repository/open-repository.js';
 
-export const optionsOf = ({ backups }: Host, target: TargetAccess, work: Work): StoreOptions =>
+export const optionsOf = ({ backups }: Host, target: DestinationAccess, work: Work): RepositoryOptions =>
   storeOptions(target, { ...work, random: backups.site.random });
 
-async function examinePlace(host: Host, target: TargetAccess, work: Work): Promise<string[]> {
+async function examinePlace(host: Host, target: DestinationAccess, work: Work): Promise<string[]> {
   if (isDirectoryAddress(target.address)) return checkDirectory(host, target.address, target.key?.master !== undefined, work.signal);
   const risks = await storeRisks(optionsOf(host, target, work));
   const dangers = risks.filter(({ isCertain }) => isCertain).map(({ message }) => message);
@@ -31,13 +31,13 @@ async function examinePlace(host: Host, target: TargetAccess, work: Work): Promi
  */
 export async function examine(
   host: Host,
-  target: TargetAccess,
-  header: StoreHeader | undefined,
+  target: DestinationAccess,
+  header: RepositoryHeader | undefined,
   work: Work,
 ): Promise<{ warnings: string[]; slot: KeySlot | undefined }> {
   const [warnings, options] = [await examinePlace(host, target, work), optionsOf(host, target, work)];
   if (header !== undefined || target.key === undefined) return { warnings, slot: header?.slots.at(-1) };
-  const store = await openStore(options, target.key);
+  const store = await openRepository(options, target.key);
   const points = await store.points().finally(() => store.close());
   const foreign = points.filter(({ source }) => source !== host.backups.site.id).length;
   if (foreign > 0)

@@ -6,10 +6,10 @@ import { integer, about, type Infer, text, flag } from '../../base/data/schemas.
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, bypassOf, type Bypass, BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { summariseUploads, uploadsSummarySchema } from '../../monitoring/api/server-report.js';
-import { userNamed } from '../../namespace/accounts/references.js';
+import { userNamed } from '../../objects/accounts/references.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
 import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
-import { toText } from '../../namespace/objects/keys.js';
+import { toText } from '../../objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';

@@ -15,7 +15,7 @@ import { bytesResponse, errorResponse, jsonResponse } from '../../frontend/conso
 import { isRead, refuse, bearerToken } from '../../frontend/console/screen.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
-import { parseQuery } from '../../frontend/s3/protocol/target.js';
+import { parseQuery } from '../../frontend/s3/protocol/request-uri.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { TOKEN_USER } from '../../monitoring/audit/caller.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';

@@ -11,13 +11,13 @@ import { sameTime } from '../../namespace/api/file-clock.js';
 import { FILE_RANGE_BYTES_MAX, type MissingFile } from '../../namespace/api/missing-files.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { piecesFrom } from '../../namespace/replicas/content-pieces.js';
-import { missingAt } from '../../namespace/replicas/missing-ranges.js';
-import { SavedTree } from '../../namespace/replicas/saved-tree.js';
-import { rowAt } from '../../namespace/replicas/tree-states.js';
-import type { PointReport } from '../../pool/backups/results.js';
-import { type Site, stored } from '../../pool/backups/site.js';
-import type { Target } from '../../pool/backups/target.js';
+import { piecesFrom } from '../../history/mirrors/content-pieces.js';
+import { missingAt } from '../../history/mirrors/missing-ranges.js';
+import { SavedTree } from '../../history/mirrors/saved-tree.js';
+import { rowAt } from '../../history/mirrors/tree-states.js';
+import type { PointReport } from '../../backup/results.js';
+import { type Site, stored } from '../../backup/site.js';
+import type { Destination } from '../../backup/destination.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
 
@@ -37,14 +37,14 @@ export class BackupCopies {
 
   private constructor(
     private readonly pool: Pool,
-    private readonly target: Target,
+    private readonly target: Destination,
     private readonly top: number,
     private readonly points: readonly (PointReport & { readonly snapshot: Snapshot | undefined })[],
     private readonly unverified: boolean,
   ) {}
 
   /** @param path the directory that the backup copies */
-  static async open(pool: Pool, site: Site, target: Target, path: readonly string[], unverified: boolean): Promise<BackupCopies> {
+  static async open(pool: Pool, site: Site, target: Destination, path: readonly string[], unverified: boolean): Promise<BackupCopies> {
     const states = new Map((await site.states(path)).map(({ state, snapshot }) => [state.id as string, snapshot]));
     const points = (await target.points()).map((point) => ({ ...point, snapshot: states.get(point.state) }));
     return new BackupCopies(pool, target, (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0, points, unverified);

@@ -4,9 +4,9 @@ import { checkDisks, lostBytesOf, type LostExtent, type LostFile } from '../../d
 import { asOperatingError } from '../../base/errors.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
-import { toText } from '../../namespace/objects/keys.js';
-import type { Work } from '../../pool/backups/site.js';
-import type { PutBackResult } from '../../pool/backups/results.js';
+import { toText } from '../../objects/keys.js';
+import type { Work } from '../../backup/site.js';
+import type { PutBackResult } from '../../backup/results.js';
 import type { Host } from '../api/host.js';
 import { BackupCopies, type Candidate } from './backup-copies.js';
 import { changing, filesWith, list, lostBlobs, repairSharers } from './lost-files.js';

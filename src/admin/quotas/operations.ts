@@ -4,7 +4,7 @@ import { about, text, count, type Infer, integer } from '../../base/data/schemas
 import { OperatingError, refuse } from '../../base/errors.js';
 import { usageFields } from '../../monitoring/api/quota-report.js';
 import { figuresOf } from '../../monitoring/status/quota-usage.js';
-import { toText } from '../../namespace/objects/keys.js';
+import { toText } from '../../objects/keys.js';
 import type { Quota } from '../../namespace/transactions/quotas.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';

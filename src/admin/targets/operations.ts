@@ -4,12 +4,12 @@ import { about, count, flag, type Infer, integer, text, texts } from '../../base
 import { refuse } from '../../base/errors.js';
 import { storesOverlap } from '../../disk/s3/address.js';
 import { type BucketRules, notificationRuleSchema, replicationRuleSchema, rulesOf } from '../../namespace/api/outbox.js';
-import { checkBucketName } from '../../namespace/objects/bucket-store.js';
-import { noSuchTarget } from '../../namespace/outbox/target-queues.js';
+import { checkBucketName } from '../../objects/bucket-store.js';
+import { noSuchTarget } from '../../objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import { accessFields } from '../../pool/targets/access.js';
-import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../pool/targets/limits.js';
-import { mergeTargetReports, targetReportSchema } from '../../pool/targets/target-report.js';
+import { accessFields } from '../../targets/access.js';
+import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../targets/limits.js';
+import { mergeTargetReports, targetReportSchema } from '../../targets/target-report.js';
 import type { Host } from '../api/host.js';
 import { always, ofBucket, operation } from '../api/operation.js';
 

@@ -8,7 +8,7 @@ import { KiB } from '../../base/limits.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { needsCustomerKey, type Bucket, type ListedVersion, type ObjectStore, type VersionId } from '../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../namespace/api/version-ids.js';
-import { toText } from '../../namespace/objects/keys.js';
+import { toText } from '../../objects/keys.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
 import { type Parsed, ofBucket, operation, nothing } from '../api/operation.js';

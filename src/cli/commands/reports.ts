@@ -7,7 +7,7 @@ import { progressText, spanText, transferText } from '../../monitoring/api/copie
 import type { UploadsSummary } from '../../monitoring/api/server-report.js';
 import type { StatusReport, DiskReport } from '../../monitoring/api/status-report.js';
 import { backlogText } from '../../monitoring/api/targets-text.js';
-import type { BackupReport, ReplicaReport } from '../../pool/backups/backup-report.js';
+import type { BackupReport, MirrorReport } from '../../backup/backup-report.js';
 import { activePeriods, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { Output, Labelled } from '../shared/output.js';
 import { formatSize, formatTime, formatSince, present } from '../shared/values.js';
@@ -70,7 +70,7 @@ function backupText({ colours }: Output, backup: BackupReport): string {
   ).join('; ');
 }
 
-function replicaText({ colours }: Output, replica: ReplicaReport): string {
+function replicaText({ colours }: Output, replica: MirrorReport): string {
   const { path, state_at: at, failure } = replica;
   return present(
     `${path}: ${at === null ? 'no complete copy yet' : `a copy that was taken ${formatSince(at)}`}`,

@@ -17,7 +17,7 @@ import type { RebalanceResult } from '../../durability/repair/rebalance.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
 import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { type JobReport, jobReport } from '../../monitoring/api/status-report.js';
-import type { BackupResult, ExportResult } from '../../pool/jobs/backup-job.js';
+import type { BackupResult, ExportResult } from '../../pool/jobs/index-backup-job.js';
 import type { CheckResult } from '../../pool/jobs/check-job.js';
 import type { JobAction, JobAnswer } from '../../pool/jobs/jobs.js';
 import type { HealthSummary } from './health.js';

@@ -8,7 +8,7 @@ import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Buckets } from '../../namespace/api/object-store.js';
-import type { BucketNames } from '../../namespace/objects/bucket-store.js';
+import type { BucketNames } from '../../objects/bucket-store.js';
 import type { StoredValue } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { hasLayout, partitionIn, type BucketMap } from './bucket-map.js';

@@ -6,9 +6,9 @@ import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.j
 import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Bucket, ObjectStore, UploadTotals } from '../../namespace/api/object-store.js';
-import { keyBytes, toBytes } from '../../namespace/objects/keys.js';
-import { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
-import type { RangeParts } from '../../namespace/ranges/parts.js';
+import { keyBytes, toBytes } from '../../objects/keys.js';
+import { BucketCopies } from '../../partitioning/ranges/bucket-copies.js';
+import type { RangeParts } from '../../partitioning/ranges/parts.js';
 import type { Leadership } from '../api/leadership.js';
 import type { BucketMap } from '../partitions/bucket-map.js';
 import { keyCalls } from './key-server.js';

@@ -9,9 +9,9 @@
 import { holds, intersection, overlaps, reassigned, type KeySpan, type Layout, type OwnedSpan } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
-import { extentsIn } from '../../namespace/ranges/records.js';
-import { SpanReader } from '../../namespace/ranges/span-reader.js';
-import { SpanRows } from '../../namespace/ranges/span-rows.js';
+import { extentsIn } from '../../partitioning/ranges/records.js';
+import { SpanReader } from '../../partitioning/ranges/span-reader.js';
+import { SpanRows } from '../../partitioning/ranges/span-rows.js';
 import { OUTBOX_WAIT_MS } from './limits.js';
 import { localBucket, waitFor, type RangeContext, type Transfer } from './protocol.js';
 

@@ -2,7 +2,7 @@
 import { intersection, isSplit, rangeOf, type OwnedSpan } from '../../base/data/bucket-layout.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Bucket, type ListOptions } from '../../namespace/api/object-store.js';
-import { toBytes } from '../../namespace/objects/keys.js';
+import { toBytes } from '../../objects/keys.js';
 import { KEY_WAIT_MS, RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
 import type { ListRange } from './listings.js';
 import type { RangeContext } from './protocol.js';

@@ -2,7 +2,7 @@
 import { refuse } from '../../base/errors.js';
 import { conditionOf } from '../../frontend/s3/calls/condition.js';
 import { ObjectError, type Bucket, type Draft, type Precondition } from '../../namespace/api/object-store.js';
-import { receiveDraft } from '../../namespace/ranges/moved-drafts.js';
+import { receiveDraft } from '../../partitioning/ranges/moved-drafts.js';
 import { sourceMethods } from '../partitions/remote-source.js';
 import { RemoteListeners } from './listeners.js';
 import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft, type WithTerms } from './protocol.js';

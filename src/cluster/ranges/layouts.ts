@@ -8,8 +8,8 @@ import { holdersOf, isSplit, wholeLayout, type Layout } from '../../base/data/bu
 import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { toMs } from '../../namespace/api/locks.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
-import type { BucketCopies } from '../../namespace/ranges/bucket-copies.js';
-import type { RangeParts } from '../../namespace/ranges/parts.js';
+import type { BucketCopies } from '../../partitioning/ranges/bucket-copies.js';
+import type { RangeParts } from '../../partitioning/ranges/parts.js';
 import type { StoredValue } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { partitionIn, type BucketMap } from '../partitions/bucket-map.js';

@@ -3,10 +3,10 @@ import { gapsOf, isSplit, membersOf, wholeLayout } from '../../base/data/bucket-
 import { refuse } from '../../base/errors.js';
 import { undecidedEpoch } from '../../durability/space/older-index.js';
 import { toMs } from '../../namespace/api/locks.js';
-import { backupsOf, mayBeRetained } from '../../namespace/ranges/bucket-backups.js';
-import { removeSpan } from '../../namespace/ranges/span-removal.js';
-import { SpanRows } from '../../namespace/ranges/span-rows.js';
-import { SpanWriter } from '../../namespace/ranges/span-writer.js';
+import { backupsOf, mayBeRetained } from '../../partitioning/ranges/bucket-backups.js';
+import { removeSpan } from '../../partitioning/ranges/span-removal.js';
+import { SpanRows } from '../../partitioning/ranges/span-rows.js';
+import { SpanWriter } from '../../partitioning/ranges/span-writer.js';
 import { NOTHING, usageOf, type Usage } from '../../namespace/transactions/quotas.js';
 import { BucketLocks } from './bucket-locks.js';
 import { handOver } from './handover.js';

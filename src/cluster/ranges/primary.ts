@@ -7,8 +7,8 @@ import { ALL_KEYS, holdersOf, isSplit, rangeOf, rangesOf, reassigned, type KeySp
 import { asOperatingError, refuse, type OperatingError } from '../../base/errors.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
-import type { BucketSharing } from '../../namespace/objects/bucket-store.js';
-import { toText } from '../../namespace/objects/keys.js';
+import type { BucketSharing } from '../../objects/bucket-store.js';
+import { toText } from '../../objects/keys.js';
 import { checkBackups } from './backup-check.js';
 import { BucketLocks } from './bucket-locks.js';
 import { nextToMove } from './handover.js';

@@ -7,8 +7,8 @@ import { isSplit } from '../../base/data/bucket-layout.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
 import type { Condition } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
-import { toBytes } from '../../namespace/objects/keys.js';
-import { sendDraft } from '../../namespace/ranges/moved-drafts.js';
+import { toBytes } from '../../objects/keys.js';
+import { sendDraft } from '../../partitioning/ranges/moved-drafts.js';
 import { remoteSource } from '../partitions/remote-source.js';
 import { KeyRouter } from './key-router.js';
 import { REMOTE_READERS_MAX } from './limits.js';
@@ -150,13 +150,13 @@ export function wholeStore(context: RangeContext): api.ObjectStore {
     buckets: wholeBuckets(context),
     uploads: wholeUploads(context, router),
     versions: wholeVersions(context, router, source),
-    get hasReplicas() {
-      return own.hasReplicas;
+    get hasMirrors() {
+      return own.hasMirrors;
     },
     watchSettings: (changed) => own.watchSettings(changed),
     settled: () => own.settled(),
     checkWritable: () => own.checkWritable(),
-    isInReplica: (bucket, key) => own.isInReplica(bucket, key),
+    isInMirror: (bucket, key) => own.isInMirror(bucket, key),
     head: (bucket, key, version) =>
       router.at(
         bucket,

@@ -18,7 +18,7 @@ import { addressGroup, type Proxies } from '../../frontend/s3/overload/addresses
 import type { Admission } from '../../frontend/s3/overload/admission.js';
 import { asS3Error, S3Error } from '../../frontend/s3/protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MS, STALL_MS } from '../../frontend/s3/protocol/limits.js';
-import { createsBucket, parseTarget } from '../../frontend/s3/protocol/target.js';
+import { createsBucket, parseRequestUri } from '../../frontend/s3/protocol/request-uri.js';
 import { bucketOfSite, errorPage, parseSiteTarget, WEBSITE_HOP } from '../../frontend/s3/protocol/website.js';
 import type { BucketLocator } from '../partitions/bucket-map.js';
 import type { Peers } from '../peers/peers.js';
@@ -178,7 +178,7 @@ class Router implements Responder {
   #locate(method: string, url: string, { headers }: Incoming, website: string | undefined): () => number {
     const { buckets, peers } = this.options;
     const target =
-      website === undefined ? parseTarget(url, headers.get('host') ?? '', this.#domain) : parseSiteTarget(method, url, website);
+      website === undefined ? parseRequestUri(url, headers.get('host') ?? '', this.#domain) : parseSiteTarget(method, url, website);
     return () => buckets.partitionOf(target.bucket, target.key) ?? buckets.choose(peers.view, createsBucket(method, target));
   }
 

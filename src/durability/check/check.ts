@@ -21,7 +21,7 @@ import { Findings, RULES, type Finding, type FindingCode, type Repairable } from
 import { checkNames } from './names.js';
 import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
-import { checkReplicas } from './replicas.js';
+import { checkMirrors } from './mirrors.js';
 import { checkRecords, type RecordDepth, type RecordsReport, type RecordsOptions } from './records.js';
 import type { Reading } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
@@ -30,7 +30,7 @@ import { checkLocks } from './locks.js';
 import { checkVersions } from './versions.js';
 import { checkSnapshots } from './snapshots.js';
 import { checkBorrowedData, checkLoans } from './loans.js';
-import type { PoolLoans } from '../../namespace/loans/pool-loans.js';
+import type { PoolLoans } from '../../partitioning/loans/pool-loans.js';
 import { usedKey } from '../../index/schema/blob-rows.js';
 
 export interface CheckOptions {
@@ -100,7 +100,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     await checkVersions(reading, findings, census);
     await checkLocks(reading, findings, census);
     await checkClasses(reading, findings);
-    await checkReplicas(reading, findings, census);
+    await checkMirrors(reading, findings, census);
     begin('contents', census.rows);
     await checkContents(reading, findings);
     await checkSnapshots(reading, findings, census);

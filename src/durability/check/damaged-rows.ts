@@ -19,10 +19,10 @@ import {
   unstatedLoansKey,
   unverifiedLoansKey,
 } from '../../index/schema/pool-rows.js';
-import { encodeReplica } from '../../index/schema/replica-rows.js';
+import { encodeMirror } from '../../index/schema/mirror-rows.js';
 import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import { lostTrustPolicy, lostUser } from '../../namespace/accounts/account-store.js';
+import { lostTrustPolicy, lostUser } from '../../objects/accounts/account-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import type { Repair } from './finding.js';
@@ -208,7 +208,7 @@ function replica(key: Buffer): Remedy {
   const directory = attempt(() => parseNumberKey(key));
   if (directory === undefined) return dropped(key, 'the row is removed, and what its transfer has left is checked next');
   const repair = `replica ${directory} forgets which state it holds, and may hold a mixture of two; receive a stream with --force`;
-  return rewritten(key, repair, async () => encodeReplica({ directory, adopted: true }));
+  return rewritten(key, repair, async () => encodeMirror({ directory, adopted: true }));
 }
 
 function setting(key: Buffer): Remedy | undefined {

@@ -9,7 +9,7 @@ import { plural } from '../../base/plural.js';
 import { encodeLocationRow } from '../../index/schema/blob-rows.js';
 import { cleanStopKey, lastPassesKey, lastSearchKey } from '../../index/schema/pool-rows.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
-import { addSearch } from '../../namespace/classes/class-walks.js';
+import { addSearch } from '../../rewriting/classes/class-walks.js';
 import { encodeLocation, MISSING, missingShards, samePlace } from '../../storage/format/location-codec.js';
 import type { ScannedShard, Storage } from '../../storage/api/storage.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';

@@ -26,7 +26,7 @@ import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { decodeVersion } from '../../index/schema/version-rows.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { savedIn, without } from '../../namespace/content/saved-ranges.js';
-import { SavedState } from '../../namespace/snapshots/saved-state.js';
+import { SavedState } from '../../history/snapshots/saved-state.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import { DecodeError, attempt } from '../../base/data/bytes.js';
 import { extents, keysOf, rowsOf, type ContentExtent, type Reading } from '../survey/rows.js';

@@ -4,7 +4,7 @@
  */
 import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { INODE_HIDDEN } from '../../index/schema/inode-row.js';
-import { decodeReplica } from '../../index/schema/replica-rows.js';
+import { decodeMirror } from '../../index/schema/mirror-rows.js';
 import { direntKey, TABLES } from '../../index/schema/tables.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import {
@@ -18,10 +18,10 @@ import {
 } from '../../index/schema/version-rows.js';
 import { DecodeError, attempt } from '../../base/data/bytes.js';
 import { versionIdText } from '../../namespace/api/version-ids.js';
-import { newestOlder, putVersion } from '../../namespace/objects/history.js';
-import { findObject, type TreeReader } from '../../namespace/objects/key-lookup.js';
-import { toText } from '../../namespace/objects/keys.js';
-import { isChanging } from '../../namespace/transactions/replica-set.js';
+import { newestOlder, putVersion } from '../../objects/history.js';
+import { findObject, type TreeReader } from '../../objects/key-lookup.js';
+import { toText } from '../../objects/keys.js';
+import { isChanging } from '../../namespace/transactions/mirror-set.js';
 import { inodeAt, rowsOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
 import type { Findings, Repair } from './finding.js';
@@ -38,7 +38,7 @@ export async function checkVersions(reading: Reading, findings: Findings, { dama
     if (versioning !== undefined) versioned.add(directory);
   // A replica gets the versions of a key one by one.
   let isSettled = true;
-  for await (const replica of rowsOf(reading, TABLES.replica, decodeReplica)) isSettled &&= !isChanging(replica);
+  for await (const replica of rowsOf(reading, TABLES.replica, decodeMirror)) isSettled &&= !isChanging(replica);
   let previous: VersionRow | undefined;
   for await (const row of rowsOf(reading, TABLES.version, decodeVersion)) {
     await checkVersion(reading, findings, row, versioned.has(row.bucket));

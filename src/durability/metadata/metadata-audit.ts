@@ -15,7 +15,7 @@ import type { Pause } from '../../quorum/api/state-machine.js';
 import { JobEnded } from '../jobs/job.js';
 import { Pace, type Usage } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
-import { auditBackups, type BackupWriter, type NumberedDisk } from './backups.js';
+import { auditBackups, type BackupWriter, type NumberedDisk } from './index-backups.js';
 import { describeItem, reportOf, type MetadataItem } from './report.js';
 
 /** The delay before the replicas are verified, so that the mount and the first requests go first. */

@@ -1,6 +1,6 @@
 /**
  * The convert job rewrites data that does not match its storage class. The namespace queues that data and converts it
- * (src/namespace/classes/); this file paces the work, reports its progress and decides when it has ended.
+ * (src/rewriting/classes/); this file paces the work, reports its progress and decides when it has ended.
  *
  *   wait until all changes of class are applied ─▶ pass over the queue ──queue is empty──▶ done
  *                        ▲                                ├──no progress──▶ unfinished, with the reason
@@ -11,7 +11,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkRate, Pace, rateOf } from '../jobs/pace.js';
 import { CONVERT_IDLE_PASSES_MAX, CONVERT_SHARE, PACE_SLEEP_MS } from '../limits.js';

@@ -13,7 +13,7 @@ import { Mutex } from '../../base/async/mutex.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 import { endangeredKey } from '../../index/schema/tables.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { replacedShards, samePlaces } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { RebuildOptions, Storage, StoredBlob } from '../../storage/api/storage.js';

@@ -3,7 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { JobContext } from '../jobs/job.js';

@@ -24,7 +24,7 @@ import { pages } from '../../index/kv/pages.js';
 import { freeKey, parseFreeKey, parseGarbageKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeNumber } from '../../index/schema/work-rows.js';
 import { dropGarbage } from '../../namespace/content/content.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, decodeLocation } from '../../storage/format/location-codec.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { Repeater } from '../../base/async/repeater.js';

@@ -1,5 +1,5 @@
 /**
- * The dedup job makes equal data share one copy. The namespace finds and replaces the duplicates (src/namespace/dedup/); this file paces the
+ * The dedup job makes equal data share one copy. The namespace finds and replaces the duplicates (src/rewriting/dedup/); this file paces the
  * work, reports its progress, and frees the space at the end. The daemon's job runner runs it.
  */
 import * as v from 'valibot';
@@ -8,8 +8,8 @@ import { integer, type Infer } from '../../base/data/schemas.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import { formatBytes } from '../../base/values/size.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
-import type { DedupRun, DedupTotals } from '../../namespace/dedup/parts.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { DedupRun, DedupTotals } from '../../rewriting/dedup/parts.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { DamageReport, Storage } from '../../storage/api/storage.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkRate, Pace, rateOf } from '../jobs/pace.js';

@@ -15,7 +15,7 @@ import type { Log } from '../../base/log.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, missingShards } from '../../storage/format/location-codec.js';
 import type { FoundRecord, SegmentFilter, Storage } from '../../storage/api/storage.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';

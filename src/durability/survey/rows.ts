@@ -29,7 +29,7 @@ import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import { decodeEvent, decodeEventWalk, decodeReplication, decodeTarget, parseQueuedKey } from '../../index/schema/outbox-rows.js';
 import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from '../../index/schema/quota-row.js';
-import { decodeReceived, decodeReplica } from '../../index/schema/replica-rows.js';
+import { decodeReceived, decodeMirror } from '../../index/schema/mirror-rows.js';
 import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
 import {
   decodeSavedRange,
@@ -248,7 +248,7 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.diskGroup, decodeDiskGroup],
   [TABLES.conversion, decodeConversion],
   [TABLES.classWalk, decodeClassWalk],
-  [TABLES.replica, decodeReplica],
+  [TABLES.replica, decodeMirror],
   [TABLES.received, decodeReceived],
   [TABLES.target, decodeTarget],
   [TABLES.queued, (row) => [parseQueuedKey(row.key), decodeEvent(row)]],

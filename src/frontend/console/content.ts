@@ -2,7 +2,7 @@
 import { ignoreFailure } from '../../base/errors.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { parseRange } from '../s3/operations/ranges.js';
-import { percentEncode } from '../s3/protocol/target.js';
+import { percentEncode } from '../s3/protocol/request-uri.js';
 import type { Content } from './api/route.js';
 import { INERT_HEADERS } from './responses.js';
 

@@ -1,7 +1,7 @@
 /** Builds the console's responses, other than those with user content. */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, type ErrnoName } from '../../base/errors.js';
-import { ReplicaError } from '../../namespace/api/replica-error.js';
+import { MirrorError } from '../../namespace/api/mirror-error.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { S3Error } from '../s3/protocol/errors.js';
 import type { ErrorAnswer } from './api/messages.js';
@@ -62,5 +62,5 @@ export function failureResponse(thrown: unknown): S3Response {
   if (thrown instanceof S3Error) return errorResponse(thrown.status, { code: thrown.s3Code, message: thrown.message }, thrown.headers);
   const { code, message, hint, path } = asOperatingError(thrown);
   const named = path === undefined || message.includes(path) ? message : `${message}: ${path}`;
-  return errorResponse(thrown instanceof ReplicaError ? 403 : (STATUS_OF[code] ?? 400), { code, message: named, hint });
+  return errorResponse(thrown instanceof MirrorError ? 403 : (STATUS_OF[code] ?? 400), { code, message: named, hint });
 }

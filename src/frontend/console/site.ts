@@ -4,7 +4,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import type { Site, SiteRequest } from '../s3/api/site.js';
 import { S3Error } from '../s3/protocol/errors.js';
-import { parseQuery, parseTarget } from '../s3/protocol/target.js';
+import { parseQuery, parseRequestUri } from '../s3/protocol/request-uri.js';
 import { personOf } from '../s3/sso/persons.js';
 import { JSON_BYTES_MAX, SESSION_SECONDS, SIGN_IN_BYTES_MAX } from './api/limits.js';
 import { INLINE_PARAMETER, S3_TARGET_PARAMETER, TICKET_PARAMETER, TOKEN_HEADER, type SessionReport, API_PATH } from './api/messages.js';
@@ -170,7 +170,7 @@ export class ConsoleSite implements Site {
     if (identity === undefined) return refuse(request, 403, 'only an S3 user may do this');
     const target = query.get(S3_TARGET_PARAMETER) ?? '';
     if (!/^\/[!-~]*$/.test(target)) throw new S3Error('InvalidURI');
-    const parsed = parseTarget(target, '', undefined);
+    const parsed = parseRequestUri(target, '', undefined);
     const { key, query: parameters } = parsed;
     if (!hasToken && (key === '' || [...parameters.keys()].some((name) => name !== 'versionId')))
       return refuse(request, 403, 'a ticket allows only downloads');

@@ -1,7 +1,7 @@
 /** Words the state of backups and replicas. The command, the console and the alerts share this file, so it needs nothing of Node. */
 import { formatBytes, formatDuration } from '../../base/values/readable.js';
-import type { BackupReport, ReplicaReport, TransferProgress } from '../../pool/backups/backup-report.js';
-import { damageRemedy, damageText } from '../../pool/backups/damage-text.js';
+import type { BackupReport, MirrorReport, TransferProgress } from '../../backup/backup-report.js';
+import { damageRemedy, damageText } from '../../backup/damage-text.js';
 
 /** Gives only the larger units, as in "2 h" or "1 d 3 h". */
 export function spanText(seconds: number): string {
@@ -47,6 +47,6 @@ export function backupWarnings(backup: BackupReport, pool: string): string[] {
   return [damagedText(backup, pool), riskText(backup, true), riskText(backup, false)].filter((text) => text !== undefined);
 }
 
-export function transferText({ transfer }: ReplicaReport): string | undefined {
+export function transferText({ transfer }: MirrorReport): string | undefined {
   return transfer === null ? undefined : transfer === 'applying' ? 'applying received changes' : 'a transfer is running or can be resumed';
 }

@@ -8,10 +8,10 @@ import { plural } from '../../base/plural.js';
 import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
 import type { Job } from '../../durability/jobs/progress.js';
-import { backupReportSchema, replicaReportSchema } from '../../pool/backups/backup-report.js';
+import { backupReportSchema, mirrorReportSchema } from '../../backup/backup-report.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { type PlannedOutages, TAKEN_OFFLINE } from '../../pool/members/planned-outages.js';
-import { targetReportSchema } from '../../pool/targets/target-report.js';
+import { targetReportSchema } from '../../targets/target-report.js';
 import { classReportSchema, survivalSchema, awaitingReportSchema, survivalDetailsSchema } from './class-report.js';
 import { compressionReportSchema } from './compression-report.js';
 import { frontEndReportSchema } from './front-end-report.js';
@@ -281,7 +281,7 @@ export const statusReportSchema = v.object({
     'This field and the next are null while the pool is closed, and if they cannot be read.',
     v.nullish(v.array(backupReportSchema)),
   ),
-  replicas: v.nullish(v.array(replicaReportSchema)),
+  replicas: v.nullish(v.array(mirrorReportSchema)),
   targets: about('Where notifications and replication go. It is null while the pool is closed.', v.nullish(v.array(targetReportSchema))),
   uploads: about('The unfinished multipart uploads. It is absent while the pool is closed.', v.optional(uploadsSummarySchema)),
   audit: about('The count begins when the daemon starts. Null while the pool is closed.', v.nullish(v.object({ dropped_lines: count }))),

@@ -1,7 +1,7 @@
 /** Words targets and rules. The command, the console and the alerts share this file, so it needs nothing of Node. */
 import { plural } from '../../base/plural.js';
 import type { NotificationRule, ReplicationRule } from '../../namespace/api/outbox.js';
-import type { TargetReport } from '../../pool/targets/target-report.js';
+import type { TargetReport } from '../../targets/target-report.js';
 import { spanText } from './copies-text.js';
 
 /** A target whose oldest change has waited this long is reported, even if it answers. */

@@ -6,7 +6,7 @@
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { Membership } from '../../disk/identity/membership.js';
-import type { TargetReport } from '../../pool/targets/target-report.js';
+import type { TargetReport } from '../../targets/target-report.js';
 import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../api/status-report.js';
 import { droppedText } from '../api/targets-text.js';
 import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';

@@ -1,8 +1,8 @@
 /** The metrics that come from a status report: problems, redundancy, space, copies and the state of each disk. */
-import type { BackupReport } from '../../pool/backups/backup-report.js';
-import { isAtRisk } from '../../pool/backups/damage-text.js';
+import type { BackupReport } from '../../backup/backup-report.js';
+import { isAtRisk } from '../../backup/damage-text.js';
 import type { QuotaFigures } from '../api/quota-share.js';
-import type { TargetReport } from '../../pool/targets/target-report.js';
+import type { TargetReport } from '../../targets/target-report.js';
 import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskReport, ProblemCode, ShownDiskState, StatusReport } from '../api/status-report.js';
 import { stateSet, type Scrape, type Series } from './scrape.js';

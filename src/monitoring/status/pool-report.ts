@@ -11,7 +11,7 @@ import type { DrainResult } from '../../durability/repair/drain.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import { keepsUnknown } from '../../durability/space/orphans.js';
 import { diskLevel } from '../../durability/survey/survey.js';
-import type { CopiesReport, CopiesReporter } from '../../pool/backups/backup-report.js';
+import type { CopiesReport, CopiesReporter } from '../../backup/backup-report.js';
 import type { CountedContents } from '../../pool/jobs/disk-contents.js';
 import { activePeriods } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
@@ -19,7 +19,7 @@ import { sharedDeviceWarnings, type PlacedDisk, sharingDevices } from '../../poo
 import { indexRisks } from '../../pool/members/index-risks.js';
 import type { Pool } from '../../pool/pool.js';
 import { shareRisks } from '../../pool/secrets/share-risks.js';
-import type { TargetReport } from '../../pool/targets/target-report.js';
+import type { TargetReport } from '../../targets/target-report.js';
 import { votersNeeded } from '../../quorum/change-membership.js';
 import { compressionReport } from '../api/compression-report.js';
 import { backupWarnings, overdueText } from '../api/copies-text.js';

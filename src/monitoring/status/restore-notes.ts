@@ -5,7 +5,7 @@ import type { Pool } from '../../pool/pool.js';
 
 export function restoreNotes({ namespace }: Pool): string[] {
   const held = namespace.objects.buckets.all().filter(({ settings }) => isLifecycleHeld(settings)).length;
-  const interrupted = namespace.metadataStore.replicas.interrupted.size;
+  const interrupted = namespace.metadataStore.mirrors.interrupted.size;
   const notes: string[] = [];
   if (held > 0)
     notes.push(

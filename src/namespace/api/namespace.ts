@@ -62,7 +62,7 @@ export interface Attributes {
   readonly btime: Time | undefined;
   /** If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a write error. */
   readonly fleeting?: boolean;
-  /** If true, the caller must cache neither these attributes nor the name that led to them. They show a replica that is changing. */
+  /** If true, the caller must cache neither these attributes nor the name that led to them. They show a mirror that is changing. */
   readonly provisional?: boolean;
   /** The bits INODE_IMMUTABLE and INODE_APPEND_ONLY. */
   readonly chattrFlags?: number;
@@ -191,7 +191,7 @@ export interface Namespace {
   startsNearQuota?(ino: Ino): boolean;
   /** True if a write would probably be refused now for lack of space. */
   readonly full: boolean;
-  /** True while a replica is changing. A name that `lookup` does not find may then appear without a notification. */
+  /** True while a mirror is changing. A name that `lookup` does not find may then appear without a notification. */
   readonly showsOldState?: boolean;
   /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */
   seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;

@@ -58,7 +58,7 @@ const ERRNOS = {
   NoObjectLock: 'EINVAL',
   /** The pool's mount cannot learn of changes that do not pass through it. */
   MountedExclusively: 'EROFS',
-  /** The key lies in a replica to which changes are being applied. The caller may try again. */
+  /** The key lies in a mirror to which changes are being applied. The caller may try again. Nodes exchange this name. */
   ReplicaChanging: 'EAGAIN',
   /** The key belongs to another partition of the cluster, or is on its way there. Nothing was changed. */
   KeyMoved: 'EAGAIN',
@@ -452,16 +452,16 @@ export interface ObjectStore {
   readonly classes: ClassNames;
   readonly outbox: Outbox;
   readonly blobBytesMax: number;
-  /** While this is false, so is every result of `isInReplica`. */
-  readonly hasReplicas: boolean;
-  /** Calls `changed` at the commit of each change of the accounts, the buckets, the classes or `hasReplicas`. It must not throw. */
+  /** While this is false, so is every result of `isInMirror`. */
+  readonly hasMirrors: boolean;
+  /** Calls `changed` at the commit of each change of the accounts, the buckets, the classes or `hasMirrors`. It must not throw. */
   watchSettings(changed: () => void): Cancel;
   /** Waits until all that the caller has seen is durable. An answer that rests on a read, such as a failed condition, needs this. */
   settled(): Promise<void>;
   /** @throws OperatingError if the pool refuses all changes now */
   checkWritable(): void;
-  /** Returns true if the key lies in a replica, and so cannot be changed. The empty key stands for the bucket. */
-  isInReplica(bucket: Bucket, key: string): Promise<boolean>;
+  /** Returns true if the key lies in a mirror, and so cannot be changed. The empty key stands for the bucket. */
+  isInMirror(bucket: Bucket, key: string): Promise<boolean>;
   /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;

@@ -28,7 +28,7 @@ export interface RollbackOptions {
 }
 
 export interface Rollbacks {
-  /** @throws OperatingError what `run` would throw before its first change: ENOENT, ENOTDIR, EBUSY, ENOTSUP, EROFS (a replica) */
+  /** @throws OperatingError what `run` would throw before its first change: ENOENT, ENOTDIR, EBUSY, ENOTSUP, EROFS (a mirror) */
   check(snapshot: Snapshot, path: readonly string[]): Promise<void>;
   /**
    * Takes a snapshot of the present, and then makes a directory equal to the snapshot's by ordinary changes. It destroys nothing that the

@@ -7,14 +7,14 @@ import type { MetadataTransaction } from './metadata-transaction.js';
 export interface InstalledHooks {
   keepVersions(change: MetadataTransaction, unlinked: Set<number>): Awaitable<void>;
   guardLocks(change: MetadataTransaction): Awaitable<void>;
-  guardReplicas(change: MetadataTransaction): Awaitable<void>;
+  guardMirrors(change: MetadataTransaction): Awaitable<void>;
   raiseEvents(change: MetadataTransaction, reports: KeyReports): Awaitable<void>;
 }
 
 /** A hook sees what the body and the hooks above it wrote, and throws to refuse the transaction. Each stands below all that it must see. */
 const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) => Awaitable<void>)[] = [
   // The hooks below add only what follows from the body, and no version is copied for a change that this one refuses.
-  (change, installed) => change.replicaKeys && installed.guardReplicas(change),
+  (change, installed) => change.mirrorKeys && installed.guardMirrors(change),
   // Keeping a version changes inodes, names and content as an operation does, and all other hooks must see that.
   (change, installed) => change.unlinked && installed.keepVersions(change, change.unlinked),
   // A locked file is refused with EPERM before a quota can fail with EDQUOT. No later hook changes an inode, a name or content (I12).

@@ -37,8 +37,8 @@ import { Locations } from './locations.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { OwnerQuotas } from './owner-quotas.js';
 import { Quotas } from './quotas.js';
-import { guardReplicas } from './replica-guard.js';
-import { ReplicaSet } from './replica-set.js';
+import { guardMirrors } from './mirror-guard.js';
+import { MirrorSet } from './mirror-set.js';
 import { SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
 import { SplitBuckets } from './split-buckets.js';
@@ -52,7 +52,7 @@ export class MetadataStore {
   readonly locations: Locations;
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
-  readonly replicas: ReplicaSet = new ReplicaSet(this);
+  readonly mirrors: MirrorSet = new MirrorSet(this);
   readonly splitBuckets: SplitBuckets = new SplitBuckets(this);
   /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
@@ -66,7 +66,7 @@ export class MetadataStore {
     keepVersions: () => undefined,
     guardLocks: () => undefined,
     raiseEvents: () => undefined,
-    guardReplicas: (change) => guardReplicas(change, this),
+    guardMirrors: (change) => guardMirrors(change, this),
   };
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
@@ -109,7 +109,7 @@ export class MetadataStore {
     this.changesMin = (await restoredEpoch(this.index)) * CHANGES_PER_EPOCH;
     const snapshotDamage = await this.snapshots.load();
     const classDamage = await this.classes.load(this.index);
-    const replicaDamage = await this.replicas.load(this.index);
+    const mirrorDamage = await this.mirrors.load(this.index);
     const ownerDamage = await this.ownerQuotas.load(this.index);
     const row = await this.index.get(countersKey());
     try {
@@ -119,7 +119,7 @@ export class MetadataStore {
       if (!(error instanceof DecodeError)) throw error;
       return `the counters cannot be read: ${error.message}`;
     }
-    return (await this.#loadQuotas()) ?? ownerDamage ?? snapshotDamage ?? classDamage ?? replicaDamage;
+    return (await this.#loadQuotas()) ?? ownerDamage ?? snapshotDamage ?? classDamage ?? mirrorDamage;
   }
 
   async #loadQuotas(): Promise<string | undefined> {
@@ -163,12 +163,12 @@ export class MetadataStore {
   }
 
   get hasReadOnlyTrees(): boolean {
-    return this.replicas.size + this.replicas.interrupted.size + this.splitBuckets.size > 0;
+    return this.mirrors.size + this.mirrors.interrupted.size + this.splitBuckets.size > 0;
   }
 
-  /** Returns true for the directory of a replica or of a split bucket. */
+  /** Returns true for the directory of a mirror or of a split bucket. */
   isReadOnlyTree(directory: number): boolean {
-    return (this.replicas.get(directory) ?? this.splitBuckets.get(directory)) !== undefined;
+    return (this.mirrors.get(directory) ?? this.splitBuckets.get(directory)) !== undefined;
   }
 
   /** A rollback also spares a bucket that has gained keys from another partition since its snapshot, which would all count as newer. */

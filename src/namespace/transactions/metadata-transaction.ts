@@ -46,7 +46,7 @@ import { KeyReports } from './key-reports.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { OwnerQuotaChange, type OwnerQuotas } from './owner-quotas.js';
 import { QuotaChange, type Quotas } from './quotas.js';
-import type { ReplicaSet } from './replica-set.js';
+import type { MirrorSet } from './mirror-set.js';
 import { RowSaver } from './row-saver.js';
 import type { SnapshotSet } from './snapshot-set.js';
 
@@ -73,8 +73,8 @@ export interface WrittenKey {
 }
 
 const LOCKED_TABLES: ReadonlySet<number | undefined> = new Set([TABLES.extent, TABLES.symlink, TABLES.xattr]);
-/** The tables that the guard of replicas watches, besides those of inodes and names. */
-const REPLICA_TABLES: ReadonlySet<number | undefined> = new Set([
+/** The tables that the guard of mirrors watches, besides those of inodes and names. */
+const MIRROR_TABLES: ReadonlySet<number | undefined> = new Set([
   ...LOCKED_TABLES,
   TABLES.object,
   TABLES.objectParts,
@@ -103,7 +103,7 @@ export interface CommittedState {
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
-  readonly replicas: ReplicaSet;
+  readonly mirrors: MirrorSet;
   readonly hasReadOnlyTrees: boolean;
   readonly countsChanges: boolean;
   readonly changesMin: number;
@@ -131,9 +131,9 @@ export class MetadataTransaction implements Transaction {
   readonly ownerQuotas: OwnerQuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
-  readonly replicas: ReplicaSet;
-  /** The same for `replica-guard.ts`, which runs only if the pool has a replica or a split bucket. */
-  readonly replicaKeys: WrittenKey[] | undefined;
+  readonly mirrors: MirrorSet;
+  /** The same for `mirror-guard.ts`, which runs only if the pool has a mirror or a split bucket. */
+  readonly mirrorKeys: WrittenKey[] | undefined;
   /** The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook does not run. */
   unlinked: Set<number> | undefined;
   readonly classWatch: ClassWatch | undefined;
@@ -159,9 +159,9 @@ export class MetadataTransaction implements Transaction {
     this.quotas = new QuotaChange(metadataStore.quotas);
     this.ownerQuotas = new OwnerQuotaChange(metadataStore.ownerQuotas, metadataStore.recordsWriters);
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
-    this.replicas = metadataStore.replicas;
+    this.mirrors = metadataStore.mirrors;
     this.reports = metadataStore.hasOutbox ? new KeyReports() : undefined;
-    this.replicaKeys = metadataStore.hasReadOnlyTrees ? [] : undefined;
+    this.mirrorKeys = metadataStore.hasReadOnlyTrees ? [] : undefined;
   }
 
   /** The estimated size of the log entry. */
@@ -182,7 +182,7 @@ export class MetadataTransaction implements Transaction {
   put(key: Uint8Array, value: Uint8Array): void {
     this.save(key);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
-    if (this.replicaKeys !== undefined && REPLICA_TABLES.has(key[0])) this.replicaKeys.push({ key, isDeleted: false });
+    if (this.mirrorKeys !== undefined && MIRROR_TABLES.has(key[0])) this.mirrorKeys.push({ key, isDeleted: false });
     if (key[0] === TABLES.extent) this.classWatch?.wroteExtent(key, value);
     this.#tx.put(key, value);
   }
@@ -194,7 +194,7 @@ export class MetadataTransaction implements Transaction {
   delete(key: Uint8Array, valueBytes = 0): void {
     this.save(key, valueBytes);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: true });
-    if (this.replicaKeys !== undefined && REPLICA_TABLES.has(key[0])) this.replicaKeys.push({ key, isDeleted: true });
+    if (this.mirrorKeys !== undefined && MIRROR_TABLES.has(key[0])) this.mirrorKeys.push({ key, isDeleted: true });
     this.#tx.delete(key);
   }
 

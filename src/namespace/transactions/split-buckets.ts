@@ -1,8 +1,8 @@
 /** Knows which keys of a bucket belong to this partition, and which of them are being handed over. Most buckets have no entry here. */
 import { ALL_KEYS, covers, holds, isSplit, overlaps, rangesOf, type KeySpan, type Layout } from '../../base/data/bucket-layout.js';
 import { ObjectError } from '../api/object-store.js';
-import { ReplicaError } from '../api/replica-error.js';
-import { ReadOnlyTrees } from './replica-set.js';
+import { MirrorError } from '../api/mirror-error.js';
+import { ReadOnlyTrees } from './mirror-set.js';
 
 /** Each stage also forbids what the earlier ones do: first copies to replication targets, then changes, and last reads. */
 const STAGES = ['copy', 'change', 'read'] as const;
@@ -22,9 +22,9 @@ export class SplitBuckets extends ReadOnlyTrees<Layout> {
   readonly #layouts = new Map<number, { readonly layout: Layout; readonly own: readonly KeySpan[] }>();
   readonly #frozen = new Map<number, { readonly span: KeySpan; readonly stage: KeyUse }>();
 
-  refusal(): ReplicaError {
+  refusal(): MirrorError {
     const hint = 'Use the S3 API, or bring the bucket into one partition with "ostraka bucket move".';
-    return new ReplicaError('the directory of a bucket is read-only while the bucket is split or moving', hint);
+    return new MirrorError('the directory of a bucket is read-only while the bucket is split or moving', hint);
   }
 
   layoutOf(directory: number): Layout | undefined {

@@ -141,11 +141,11 @@ export class OwnerQuotaKeeper {
     }
   }
 
-  /** Returns an empty text unless the directory is in a bucket that has an owner and is no replica. */
+  /** Returns an empty text unless the directory is in a bucket that has an owner and is no mirror. */
   async #bucketOwner(change: MetadataTransaction, directory: number): Promise<string> {
     for (let at = directory, depth = 0; at !== 0 && depth < DIRECTORY_DEPTH_MAX; depth++) {
       const bucket = this.options.metadataStore.buckets.get(at);
-      if (bucket !== undefined) return (await change.replicas.around(at)) === undefined ? bucket.owner : '';
+      if (bucket !== undefined) return (await change.mirrors.around(at)) === undefined ? bucket.owner : '';
       const parent = (await change.inode(at))?.parent ?? 0;
       at = parent === at ? 0 : parent;
     }

@@ -5,7 +5,7 @@ import { defaultSettings, type StoredSettings } from '../../config/settings.js';
 import type { TargetRow } from '../../index/schema/outbox-rows.js';
 import type { OwnerId } from '../../index/schema/quota-row.js';
 import { settingsRevisionKey } from '../../index/schema/pool-rows.js';
-import type { ClassDefinition } from '../../namespace/classes/pool-classes.js';
+import type { ClassDefinition } from '../../rewriting/classes/pool-classes.js';
 import type { Pool } from '../../pool/pool.js';
 
 interface Template {

@@ -9,7 +9,7 @@ import { exportRun, mergedContent } from '../../cluster/log/run-rows.js';
 import { ensureFolder, type Folders } from '../../config/folders.js';
 import { type PoolDefinition, dataPlaces } from '../../config/pool-definition.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import { writeFileDurably } from '../../pool/jobs/backup-job.js';
+import { writeFileDurably } from '../../pool/jobs/index-backup-job.js';
 import { ciphersOf } from './follow.js';
 import { surveyPartition } from './survey-stores.js';
 

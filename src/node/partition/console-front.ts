@@ -7,7 +7,7 @@ import { Forwarding, type StreamedBody } from '../../cluster/routing/forwarding.
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { signHeaders, type Signing } from '../../frontend/s3/auth/presign.js';
-import type { Target } from '../../frontend/s3/protocol/target.js';
+import type { RequestUri } from '../../frontend/s3/protocol/request-uri.js';
 
 /** These are the console's credentials, describe the browser's connection, or are replaced. */
 const NOT_FORWARDED =
@@ -15,7 +15,7 @@ const NOT_FORWARDED =
 
 export interface UserRequest {
   readonly request: SiteRequest;
-  readonly target: Target;
+  readonly target: RequestUri;
   readonly signing: Omit<Signing, 'startSeconds'>;
 }
 

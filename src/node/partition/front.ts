@@ -36,16 +36,16 @@ import { Misdirected, type BucketSummary, type OtherPartitions, type PartitionSe
 import type { S3Server, S3ServerOptions } from '../../frontend/s3/api/server.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
-import { createsBucket, type Target } from '../../frontend/s3/protocol/target.js';
+import { createsBucket, type RequestUri } from '../../frontend/s3/protocol/request-uri.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
-import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
+import type { PoolObjects } from '../../objects/pool-objects.js';
 import { forwardForOperator, forwardForUser, OPERATOR_SERVICE } from './console-front.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 import type { SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../cluster/loans/loan-service.js';
 import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/range-service.js';
-import { backupScopes } from '../../pool/backups/definitions.js';
+import { backupScopes } from '../../backup/definitions.js';
 import { LenderStores } from './lender-stores.js';
 
 export interface PartitionFrontOptions {
@@ -212,7 +212,7 @@ export class PartitionFront implements RestOfCluster {
   }
 
   /** Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's. @throws S3Error */
-  async forward(request: SiteRequest, { keyId, web }: Signer, target: Target, region: string): Promise<S3Response | undefined> {
+  async forward(request: SiteRequest, { keyId, web }: Signer, target: RequestUri, region: string): Promise<S3Response | undefined> {
     const { peers, leadership } = this.#options;
     const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
     const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;

@@ -6,9 +6,9 @@ import { filesOfBlobs, type BlobUser } from '../../durability/check/files.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
 import { CONTROL_NAME } from '../../namespace/api/namespace.js';
-import { toBytes } from '../../namespace/objects/keys.js';
-import { SavedState } from '../../namespace/snapshots/saved-state.js';
-import { StatePaths } from '../../namespace/snapshots/state-paths.js';
+import { toBytes } from '../../objects/keys.js';
+import { SavedState } from '../../history/snapshots/saved-state.js';
+import { StatePaths } from '../../history/snapshots/state-paths.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import { pathsByInode } from './inode-paths.js';
 

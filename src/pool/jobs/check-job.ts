@@ -12,7 +12,7 @@ import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js'
 import type { MetadataReport } from '../../durability/metadata/report.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { namedFilesOfBlobs } from './blob-paths.js';
 import { checkMetadata, type CheckedMetadata } from './check-metadata.js';

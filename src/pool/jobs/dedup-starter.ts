@@ -11,7 +11,7 @@ import { PACE_SHARE } from '../../durability/limits.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';

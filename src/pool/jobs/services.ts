@@ -27,9 +27,9 @@ import { recordEndangered } from '../../durability/survey/survey.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { ReadableReplica } from '../../index/kv/readable-replica.js';
-import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { DamageReport, SegmentFilter, Storage } from '../../storage/api/storage.js';
-import { BackupRenewal, type RenewalOptions } from './backup-renewal.js';
+import { IndexBackupRenewal, type RenewalOptions } from './index-backup-renewal.js';
 import { pathsOfBlobs } from './blob-paths.js';
 import { ConversionStarter } from './conversion-starter.js';
 import { DedupStarter, type DedupStarterOptions } from './dedup-starter.js';
@@ -83,7 +83,7 @@ export interface Trouble {
 export class Services {
   /** How many bad shards were found in this session, by disk. Those that scrub found count under undefined. */
   readonly badShards = new Map<number | undefined, number>();
-  readonly renewal: BackupRenewal;
+  readonly renewal: IndexBackupRenewal;
   readonly #options: ServicesOptions;
   readonly #collector: Collector;
   readonly #compactor: Compactor;
@@ -145,7 +145,10 @@ export class Services {
     jobs.register(new Rebalance(movers));
     jobs.register(new Convert({ ...options, rebalance: new Rebalance(movers), releaseOld: () => this.renewal.releaseNow() }));
     // A kept blob may have been all that a drain could not place.
-    this.renewal = new BackupRenewal({ ...options, onReleased: () => (this.#drainWanted ||= jobs.status('drain').state === 'failed') });
+    this.renewal = new IndexBackupRenewal({
+      ...options,
+      onReleased: () => (this.#drainWanted ||= jobs.status('drain').state === 'failed'),
+    });
     const hurry = (): void => this.renewal.hurry();
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));

@@ -23,7 +23,7 @@ import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.j
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
-import type { PoolClasses } from '../../namespace/classes/pool-classes.js';
+import type { PoolClasses } from '../../rewriting/classes/pool-classes.js';
 import { changeMembers } from '../../quorum/change-membership.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';

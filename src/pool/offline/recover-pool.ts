@@ -25,7 +25,7 @@ import type { Disk } from '../../disk/device/disk.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../durability/recover/relocate.js';
 import { discardUnknown, finishRestore, isRestoring, restoreRows, hasHadLoans } from '../../durability/recover/restore.js';
-import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../durability/recover/backup-order.js';
+import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../durability/recover/index-backup-order.js';
 import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../index/export.js';
 import type { ExportAbout } from '../../index/export-format.js';
@@ -35,7 +35,7 @@ import { ensureFolder, exists, renameDurably, type Folders } from '../../config/
 import { DiscardedChanges } from './discarded-changes.js';
 import type { Pool } from '../pool.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
-import { aboutView, writeFileDurably } from '../jobs/backup-job.js';
+import { aboutView, writeFileDurably } from '../jobs/index-backup-job.js';
 import { namedFilesOfBlobs } from '../jobs/blob-paths.js';
 import { openPool, type PoolOptions } from '../open-pool.js';
 import { OptionalFeatures } from '../optional-features.js';

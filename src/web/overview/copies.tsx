@@ -1,8 +1,8 @@
 /** The pool's backups, and the replicas that it receives. A pool that has neither shows nothing. */
 import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
-import type { BackupReport, ReplicaReport } from '../../pool/backups/backup-report.js';
-import { damageText, isAtRisk } from '../../pool/backups/damage-text.js';
+import type { BackupReport, MirrorReport } from '../../backup/backup-report.js';
+import { damageText, isAtRisk } from '../../backup/damage-text.js';
 import { formatAgo, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
@@ -66,7 +66,7 @@ const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
   { header: 'State', cell: (backup) => <BackupState backup={backup} /> },
 ];
 
-function ReplicaState({ replica }: { readonly replica: ReplicaReport }) {
+function ReplicaState({ replica }: { readonly replica: MirrorReport }) {
   const detail = replica.failure ?? transferText(replica);
   const [tone, word]: [Tone, string] =
     replica.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
@@ -80,7 +80,7 @@ function ReplicaState({ replica }: { readonly replica: ReplicaReport }) {
   );
 }
 
-const REPLICA_COLUMNS: readonly Column<ReplicaReport>[] = [
+const REPLICA_COLUMNS: readonly Column<MirrorReport>[] = [
   { header: 'Directory', cell: ({ path }) => <strong class="break">{path}</strong> },
   { header: 'Shows the state of', cell: ({ state_at: at }) => <Ago seconds={at} /> },
   { header: 'State', cell: (replica) => <ReplicaState replica={replica} /> },

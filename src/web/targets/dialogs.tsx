@@ -1,6 +1,6 @@
 /** The forms that add a target and a rule. */
 import { useState } from 'preact/hooks';
-import type { TargetReport } from '../../pool/targets/target-report.js';
+import type { TargetReport } from '../../targets/target-report.js';
 import { control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField } from '../ui/field.js';

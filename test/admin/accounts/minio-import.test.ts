@@ -5,7 +5,7 @@ import { newUuid } from '../../../src/base/data/ids.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { crashOnBug } from '../../../src/base/errors.js';
 import { featuresOf } from '../../../src/index/schema/pool-rows.js';
-import { exportAccounts, importAccounts } from '../../../src/replication/accounts.js';
+import { exportAccounts, importAccounts } from '../../../src/backup/transfer/accounts.js';
 import { Authoriser } from '../../../src/frontend/s3/access/authoriser.js';
 import { asMinioPolicy } from '../../../src/frontend/s3/policy/minio.js';
 import { openPool } from '../../namespace/fixture.js';

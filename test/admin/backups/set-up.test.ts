@@ -7,15 +7,16 @@ import { neededVariables } from '../../../src/admin/backups/recovery.js';
 import { sheetOf } from '../../../src/cli/commands/backups/sheet.js';
 import { serviceWarnings } from '../../../src/cli/commands/backups/warnings.js';
 import { configuredMountpoints } from '../../../src/config/fstab.js';
-import { isValidTarget, normaliseTarget, targetsOverlap } from '../../../src/pool/backups/open-target.js';
+import { isValidDestination, normaliseDestination, targetsOverlap } from '../../../src/backup/open-destination.js';
 import { run } from '../../support/run.js';
 
 t.test('the address of a directory', async (t) => {
   for (const text of ['/mnt/a b/', '/mnt//x/../a b', 'file:///mnt/a%20b', 'FILE://localhost/mnt/a b', 'file:/mnt/a b'])
-    t.equal(normaliseTarget(text), '/mnt/a b');
-  for (const text of ['.', './usb', '../usb', 'usb/nas']) t.same([normaliseTarget(text), isValidTarget(text)], [resolve(text), false]);
+    t.equal(normaliseDestination(text), '/mnt/a b');
+  for (const text of ['.', './usb', '../usb', 'usb/nas'])
+    t.same([normaliseDestination(text), isValidDestination(text)], [resolve(text), false]);
   for (const text of ['', 'usb', 'host:/dir', 's3:/bucket/a', 'https://host/a', 'bucket/a?endpoint=http://h', 'file://host/a', '/a\0'])
-    t.throws(() => normaliseTarget(text), { code: 'EINVAL' }, JSON.stringify(text));
+    t.throws(() => normaliseDestination(text), { code: 'EINVAL' }, JSON.stringify(text));
   t.same(
     ['/a/b', '/ab', 's3://abc?region=r'].map((other) => targetsOverlap('/a', other)),
     [true, false, false],

@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import type { AdminClient } from '../../../src/admin/http/client.js';
 import type { InputOf } from '../../../src/admin/operations.js';
-import { newStoreKey } from '../../../src/replication/store/keys.js';
+import { newRepositoryKey } from '../../../src/backup/repository/keys.js';
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
 import { type TestPool, until } from '../../support/pool.js';
 import { archiveOf } from '../accounts/minio-archive.js';
@@ -187,7 +187,7 @@ async function backups(call: Call): Promise<void> {
   const store = { address: `s3://store/prefix?endpoint=${endpoint ?? ''}`, credentials: { accessKeyId, secretAccessKey } };
   await call('bucket-create', { name: 'store', owner: 'owner' });
   await call('backup-header', store);
-  const keys = await newStoreKey({ clock: systemClock, random: systemRandom }, new Secret(systemRandom.bytes(256)));
+  const keys = await newRepositoryKey({ clock: systemClock, random: systemRandom }, new Secret(systemRandom.bytes(256)));
   await call('backup-add', { name, ...store, ...keys, path: '/photos/inside', keep: { daily: 2 }, limit: 1e9 });
   await call('backup-run', { name });
   await call('backup-change-key', { name, slotKey: await deriveSlotKey(systemRandom, new Secret(systemRandom.bytes(256))) });

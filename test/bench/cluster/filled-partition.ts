@@ -13,7 +13,7 @@ import { encodeExtent } from '../../../src/index/schema/extent-row.js';
 import { changedInode, draftOf, ROOT_INO } from '../../../src/index/schema/inode-row.js';
 import { extentKey } from '../../../src/index/schema/tables.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { md5 } from '../../namespace/objects/fixture.js';
+import { md5 } from '../../objects/fixture.js';
 import { TestEtcd } from '../../support/cluster/etcd.js';
 import { putObject, TestPartition } from '../../support/cluster/partition.js';
 import { sleep, type Teardown } from '../../support/pool.js';

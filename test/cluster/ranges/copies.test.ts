@@ -5,11 +5,11 @@ import { KEYS_END, reassigned, wholeLayout } from '../../../src/base/data/bucket
 import { BucketMap } from '../../../src/cluster/partitions/bucket-map.js';
 import { discardUnknown, finishRestore } from '../../../src/durability/recover/restore.js';
 import { backupKey, encodeSetting } from '../../../src/index/schema/pool-rows.js';
-import { BucketCopies } from '../../../src/namespace/ranges/bucket-copies.js';
-import type { Backup } from '../../../src/pool/backups/definitions.js';
+import { BucketCopies } from '../../../src/partitioning/ranges/bucket-copies.js';
+import type { Backup } from '../../../src/backup/definitions.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { openPool, pattern, ROOT, writeFile } from '../../namespace/fixture.js';
-import { assertSameTree, describeTree, outgoing, receiveStream, streamOf } from '../../namespace/replicas/support.js';
+import { assertSameTree, describeTree, outgoing, receiveStream, streamOf } from '../../history/mirrors/support.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { Bucket, RangeRig } from './rig.js';
 

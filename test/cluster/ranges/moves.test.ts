@@ -9,9 +9,9 @@ import { isDirectory } from '../../../src/namespace/api/modes.js';
 import type { Snapshot } from '../../../src/namespace/api/snapshots.js';
 import { codeOf } from '../../frontend/s3/operations/fixture.js';
 import { until } from '../../frontend/s3/server-rig.js';
-import { ARCHIVE } from '../../namespace/classes/fixture.js';
+import { ARCHIVE } from '../../rewriting/classes/fixture.js';
 import { codeOf as errnoOf, contentOf, O_WRONLY, pattern, root, ROOT, writeFile, type Pool } from '../../namespace/fixture.js';
-import { md5 } from '../../namespace/objects/fixture.js';
+import { md5 } from '../../objects/fixture.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { Bucket, RangeRig } from './rig.js';
 

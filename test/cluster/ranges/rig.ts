@@ -6,8 +6,8 @@ import type { VersioningChange } from '../../../src/namespace/api/object-store.j
 import { USER } from '../../frontend/s3/server-rig.js';
 import { checkRows } from '../../namespace/check.js';
 import type { Pool, Test } from '../../namespace/fixture.js';
-import { settleLoans } from '../../namespace/loans/rig.js';
-import { BucketRig, owner } from '../../namespace/objects/fixture.js';
+import { settleLoans } from '../../partitioning/loans/rig.js';
+import { BucketRig, owner } from '../../objects/fixture.js';
 import type { TestEtcd } from '../../support/cluster/etcd.js';
 import { RoutingRig, type RoutingRigOptions } from '../../support/cluster/routing-rig.js';
 

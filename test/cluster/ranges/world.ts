@@ -18,7 +18,7 @@ import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
 import { check } from '../../../src/durability/check/check.js';
 import { openPool, rowsByTable, type Pool } from '../../namespace/fixture.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
-import { BucketRig, owner } from '../../namespace/objects/fixture.js';
+import { BucketRig, owner } from '../../objects/fixture.js';
 import { ProcessClock, VirtualTime } from '../../simulation/world/virtual-time.js';
 import { findViolation, type Action, type Operation } from '../../support/cluster/linearizability.js';
 import { ModelClient, ModelEtcd } from '../log/model-etcd.js';

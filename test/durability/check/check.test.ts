@@ -23,7 +23,7 @@ import { locationCases } from './check-location-cases.js';
 import { objectCases } from './check-object-cases.js';
 import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
-import { replicaCases } from './check-replica-cases.js';
+import { mirrorCases } from './check-mirror-cases.js';
 import { versionCases } from './check-version-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
 import { classCases } from './check-class-cases.js';
@@ -411,7 +411,7 @@ const cases: readonly Case[] = [
   ...quotaCases,
   ...lockCases,
   ...classCases,
-  ...replicaCases,
+  ...mirrorCases,
   ...objectCases,
   ...accountCases,
   ...versionCases,

@@ -9,7 +9,7 @@ import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { MetadataStore } from '../../../src/namespace/transactions/metadata-store.js';
 import { checkRows } from '../../namespace/check.js';
 import { collect, damageRow, O_RDWR, openPool, pattern, ROOT, root, writeFile, type Pool, type Test } from '../../namespace/fixture.js';
-import { readLive, readSnapshot } from '../../namespace/snapshots/trees.js';
+import { readLive, readSnapshot } from '../../history/snapshots/trees.js';
 
 async function poolWithSnapshot(test: Test) {
   const pool = await openPool(test);

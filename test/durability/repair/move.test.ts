@@ -14,7 +14,7 @@ import { JobUnfinished } from '../../../src/durability/jobs/job.js';
 import { Rebalance } from '../../../src/durability/repair/rebalance.js';
 import { Rebuilder, type RebuilderOptions } from '../../../src/durability/repair/rebuild.js';
 import { countEndangered } from '../../../src/durability/survey/survey.js';
-import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import { checkRows } from '../../namespace/check.js';
 import { O_RDWR, pattern, root, ROOT } from '../../namespace/fixture.js';
 import { TestContext } from '../job-context.js';

@@ -14,7 +14,7 @@ import { listen } from '../../../src/frontend/s3/http/listener.js';
 import { startS3Server } from '../../../src/frontend/s3/server.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import type { Test } from '../../namespace/fixture.js';
-import { BucketRig } from '../../namespace/objects/fixture.js';
+import { BucketRig } from '../../objects/fixture.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';

@@ -22,8 +22,8 @@ import * as objects from '../../../src/index/schema/object-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
 import { encodeOwnerQuota, ownerQuotaKey, decodeQuota, encodeQuota, type QuotaRow } from '../../../src/index/schema/quota-row.js';
 import * as work from '../../../src/index/schema/work-rows.js';
-import * as replicas from '../../../src/index/schema/replica-rows.js';
-import { STATE } from '../../namespace/replica-rows.js';
+import * as replicas from '../../../src/index/schema/mirror-rows.js';
+import { STATE } from '../../namespace/mirror-rows.js';
 
 const archive = { number: 3, name: 'ARCHIVE', k: 6, m: 3, compressionLevel: 9, group: 'hdd', firstBlob: 2 ** 32 + 5 };
 const conversion = { ino: 300, storageClass: 0, bytes: 70_000 };
@@ -171,7 +171,7 @@ const rows: Record<string, [Buffer, Buffer]> = {
   diskGroup: [classes.diskGroupKey(7), classes.encodeDiskGroup('hdd')],
   conversion: [classes.conversionKey(300), classes.encodeConversion(conversion)],
   classWalk: [classes.classWalkKey(classWalk), classes.encodeClassWalk(classWalk)],
-  replica: [replicas.replicaKey(9), replicas.encodeReplica(replica)],
+  replica: [replicas.mirrorKey(9), replicas.encodeMirror(replica)],
   receivedState: [replicas.receivedKey(9, 310), replicas.encodeReceived(received)],
   binding: [replicas.bindingKey(300, 'now'), work.encodeNumber(301)],
   borrowed: [blob.usedKey(2 ** 52 + 5), blob.encodeLoan({ lender: 2, blob: 17, storageClass: 3, layout: 'x', hint: Buffer.of(9) })],
@@ -197,7 +197,7 @@ t.test('the rows of storage classes read back', async (test) => {
 
 t.test('the rows of replicas read back', async (test) => {
   const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
-  test.same([replicas.decodeReplica(row('replica')), replicas.decodeReceived(row('receivedState'))], [replica, received]);
+  test.same([replicas.decodeMirror(row('replica')), replicas.decodeReceived(row('receivedState'))], [replica, received]);
 });
 
 t.test('the rows of single sign-on read back', async (test) => {

@@ -2,8 +2,8 @@
 import { CreateBucketCommand, CreateMultipartUploadCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
-import type { Migration } from '../../../src/pool/migration/reports.js';
-import { FaultyProxy, historiesOf } from '../../pool/migration/support.js';
+import type { Migration } from '../../../src/migration/reports.js';
+import { FaultyProxy, historiesOf } from '../../migration/support.js';
 import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';

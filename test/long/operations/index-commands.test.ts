@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdir, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { writeFileDurably } from '../../../src/pool/jobs/backup-job.js';
+import { writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { mainProgram, sleep, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { pattern } from '../../namespace/fixture.js';

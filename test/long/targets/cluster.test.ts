@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { TargetReport } from '../../../src/pool/targets/target-report.js';
+import type { TargetReport } from '../../../src/targets/target-report.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { must } from '../../../src/base/assert.js';
 import { killAllIn, TestStore } from '../../disk/s3/test-store.js';

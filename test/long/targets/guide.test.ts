@@ -7,7 +7,7 @@ import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import t from 'tap';
 import { BUCKET, freePort, TestStore } from '../../disk/s3/test-store.js';
-import { natsServer } from '../../pool/targets/rig.js';
+import { natsServer } from '../../targets/rig.js';
 import { TestPool, until } from '../../support/pool.js';
 import { isClean } from '../backups/rig.js';
 import { drain, Hook, targetsOf } from './rig.js';

@@ -12,7 +12,7 @@ import { isCounting } from '../../../src/namespace/transactions/owner-quotas.js'
 import type { QuotaLimits } from '../../../src/namespace/tree/quota-keeper.js';
 import { checkRows } from '../check.js';
 import { codeOf, O_WRONLY, openPool, pattern, ROOT, root, until, type Pool } from '../fixture.js';
-import { BucketRig, md5 } from '../objects/fixture.js';
+import { BucketRig, md5 } from '../../objects/fixture.js';
 
 const ann = { uid: 1000, gid: 100, pid: 1, name: 'ann' };
 /** A second S3 user with the same uid. */

@@ -6,7 +6,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
-import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import { checkRows } from '../check.js';
 import {
   countScanned,

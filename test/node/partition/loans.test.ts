@@ -8,7 +8,7 @@ import { reportPool } from '../../../src/monitoring/status/pool-report.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { ask } from '../../admin/ask.js';
 import { ROOT, writeFile } from '../../namespace/fixture.js';
-import { connectLoans, inoOf, readFile, shareFile } from '../../namespace/loans/rig.js';
+import { connectLoans, inoOf, readFile, shareFile } from '../../partitioning/loans/rig.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { runJob, TestPartition } from '../../support/cluster/partition.js';
 import { LenderStores } from '../../../src/node/partition/lender-stores.js';

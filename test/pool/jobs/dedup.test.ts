@@ -10,7 +10,7 @@ import { JobRunner } from '../../../src/pool/jobs/jobs.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS } from '../../../src/pool/limits.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { ManualClock, settle } from '../../disk/manual-clock.js';
-import { dedup, savedBytes } from '../../namespace/dedup/fixture.js';
+import { dedup, savedBytes } from '../../rewriting/dedup/fixture.js';
 import * as memory from '../../namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';

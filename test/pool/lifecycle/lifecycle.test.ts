@@ -11,9 +11,9 @@ import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycl
 import { LIFECYCLE_SETTING } from '../../../src/namespace/api/lifecycle.js';
 import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
 import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
-import { ARCHIVE } from '../../namespace/classes/fixture.js';
+import { ARCHIVE } from '../../rewriting/classes/fixture.js';
 import { O_WRONLY, root, writeFile } from '../../namespace/fixture.js';
-import { BucketRig, owner } from '../../namespace/objects/fixture.js';
+import { BucketRig, owner } from '../../objects/fixture.js';
 import { askHost } from '../../admin/ask.js';
 
 /** Noon of day 0. A period of N days therefore ends when day N + 1 begins. */

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { readDefinition } from '../../../src/config/pool-definition.js';
-import { aboutView, writeFileDurably } from '../../../src/pool/jobs/backup-job.js';
+import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import type { JobOptions } from '../../../src/durability/jobs/job.js';
 import { Recovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
 import { exportRows } from '../../../src/index/export.js';

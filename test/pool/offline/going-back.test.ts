@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { readDefinition } from '../../../src/config/pool-definition.js';
-import type { BackupResult } from '../../../src/pool/jobs/backup-job.js';
+import type { BackupResult } from '../../../src/pool/jobs/index-backup-job.js';
 import { discardUnknownData, Recovery, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { reportPool } from '../../../src/monitoring/status/pool-report.js';

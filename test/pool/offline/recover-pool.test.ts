@@ -9,7 +9,7 @@ import { must } from '../../../src/base/assert.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { readDefinition } from '../../../src/config/pool-definition.js';
 import { discardUnknownData, Recovery, type RecoveryReport, type RecoverySource } from '../../../src/pool/offline/recover-pool.js';
-import { aboutView, writeFileDurably } from '../../../src/pool/jobs/backup-job.js';
+import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { backupName } from '../../../src/durability/recover/index-backups.js';
 import { freeStranded, type StrandedReport } from '../../../src/durability/space/orphans.js';
 import { Rebuilder } from '../../../src/durability/repair/rebuild.js';

@@ -7,7 +7,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { readDefinition } from '../../../src/config/pool-definition.js';
 import { Recovery } from '../../../src/pool/offline/recover-pool.js';
-import { aboutView, writeFileDurably } from '../../../src/pool/jobs/backup-job.js';
+import { aboutView, writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { freeStranded, type StrandedOptions } from '../../../src/durability/space/orphans.js';
 import { surveyBlobs } from '../../../src/durability/survey/survey.js';
 import { exportRows } from '../../../src/index/export.js';

@@ -7,7 +7,7 @@ import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Caller, Handle, Ino } from '../../../src/namespace/api/namespace.js';
-import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import { FrontEnd, WorkerKilled } from './front-end.js';
 import type { ContentChange, Found, ModelFile } from './model.js';
 import { ModelNames, Tree } from './model.js';

@@ -12,7 +12,7 @@ import { isDirectory, isRegular } from '../../../src/namespace/api/modes.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
 import type { Snapshot, SnapshotTree } from '../../../src/namespace/api/snapshots.js';
 import { attributesOf } from '../../../src/namespace/inodes/active-inode.js';
-import { SavedState } from '../../../src/namespace/snapshots/saved-state.js';
+import { SavedState } from '../../../src/history/snapshots/saved-state.js';
 import { expect } from '../violation.js';
 import type { World } from '../world/world.js';
 import type { Client } from './client.js';

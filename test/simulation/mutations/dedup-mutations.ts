@@ -1,8 +1,8 @@
 /** The mutations that remove a defence of deduplication, and the harmless changes that make the pool depend on that defence. */
 import { chunkHashKey } from '../../../src/index/schema/dedup-rows.js';
 import { KeptBlobs } from '../../../src/namespace/content/kept-blobs.js';
-import { Chunker } from '../../../src/namespace/dedup/chunker.js';
-import { Matcher } from '../../../src/namespace/dedup/matcher.js';
+import { Chunker } from '../../../src/rewriting/dedup/chunker.js';
+import { Matcher } from '../../../src/rewriting/dedup/matcher.js';
 import { BlobRewriter, type Moved, type RewriterOptions } from '../../../src/namespace/packing/blob-rewriter.js';
 import { blobUserOf } from '../../../src/namespace/packing/blob-users.js';
 import type { Mutation } from './mutation.js';

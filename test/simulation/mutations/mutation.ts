@@ -4,7 +4,7 @@ import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
 import type { StripeIo } from '../../../src/disk/device/stripe.js';
 import type { IndexStore } from '../../../src/index/api/index-store.js';
 import type { OpenQuorumLog, QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
-import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import type { StorageOptions } from '../../../src/storage/create-storage.js';
 import type { Storage } from '../../../src/storage/api/storage.js';
 

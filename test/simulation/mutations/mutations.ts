@@ -15,7 +15,7 @@ import { TABLES } from '../../../src/index/schema/tables.js';
 import { LEADERSHIP_ID_BYTES } from '../../../src/quorum/format/lineage-record.js';
 import type { QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
 import type { ReplicaStore } from '../../../src/quorum/api/state-machine.js';
-import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import type { StorageOptions } from '../../../src/storage/create-storage.js';
 import type { Storage } from '../../../src/storage/api/storage.js';
 import { encodePrefix, geometryOf, recordSeed } from '../../../src/storage/format/record.js';

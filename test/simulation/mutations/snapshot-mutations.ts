@@ -2,7 +2,7 @@
 import { decodeExtent } from '../../../src/index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../../src/index/schema/snapshot-rows.js';
 import { parseExtentKey, TABLES } from '../../../src/index/schema/tables.js';
-import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import type { MetadataTransaction } from '../../../src/namespace/transactions/metadata-transaction.js';
 import type { SnapshotSet } from '../../../src/namespace/transactions/snapshot-set.js';
 import { over } from '../world/override.js';

@@ -2,9 +2,9 @@
 import { INODE_HIDDEN } from '../../../src/index/schema/inode-row.js';
 import { LockedFiles } from '../../../src/namespace/files/locked-files.js';
 import { ActiveInode } from '../../../src/namespace/inodes/active-inode.js';
-import { History } from '../../../src/namespace/objects/history.js';
-import { MountVersions } from '../../../src/namespace/objects/mount-versions.js';
-import { ObjectChanges } from '../../../src/namespace/objects/object-changes.js';
+import { History } from '../../../src/objects/history.js';
+import { MountVersions } from '../../../src/objects/mount-versions.js';
+import { ObjectChanges } from '../../../src/objects/object-changes.js';
 import type { MetadataTransaction } from '../../../src/namespace/transactions/metadata-transaction.js';
 import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';

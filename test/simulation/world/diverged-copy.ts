@@ -10,7 +10,7 @@ import { SimulatedMachine } from '../../support/simulated/machine.js';
 import type { SimulatedMedium } from '../../support/simulated/medium.js';
 import { simulatedOpener } from '../../support/simulated/opener.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
-import { createNamespace } from '../../../src/namespace/served-namespace.js';
+import { createNamespace } from '../../../src/filesystem/served-namespace.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
 import { openQuorumLog } from '../../../src/quorum/open.js';
 import { createStorage } from '../../../src/storage/create-storage.js';

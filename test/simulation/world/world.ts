@@ -22,7 +22,7 @@ import { SimulatedMachine } from '../../support/simulated/machine.js';
 import type { SimulatedMedium } from '../../support/simulated/medium.js';
 import { simulatedOpener } from '../../support/simulated/opener.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
-import { createNamespace } from '../../../src/namespace/served-namespace.js';
+import { createNamespace } from '../../../src/filesystem/served-namespace.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
 import { openQuorumLog } from '../../../src/quorum/open.js';
 import type { OpenedLog, QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
@@ -477,7 +477,7 @@ export class World {
   }
 
   /** Checks that each durable replica is a state of the history, and is not ahead of the durable position. */
-  checkReplicas(): void {
+  checkMirrors(): void {
     const log = this.process?.log;
     for (const { number, id } of this.membership.members) {
       const state = this.replicas.states.get(id);

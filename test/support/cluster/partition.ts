@@ -24,7 +24,7 @@ import { openPool } from '../../../src/pool/open-pool.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import type { Bucket } from '../../../src/namespace/api/object-store.js';
 import { MemoryStores, type MemoryStore } from '../../disk/object/memory-store.js';
-import { contentOfReader, md5 } from '../../namespace/objects/fixture.js';
+import { contentOfReader, md5 } from '../../objects/fixture.js';
 import { leaveNothing } from '../janitor.js';
 import type { Teardown } from '../pool.js';
 import type { TestEtcd } from './etcd.js';

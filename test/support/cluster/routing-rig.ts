@@ -21,10 +21,10 @@ import { startRouter, type RouterOptions } from '../../../src/cluster/routing/ro
 import { startS3Server } from '../../../src/frontend/s3/server.js';
 import { PartitionFront } from '../../../src/node/partition/front.js';
 import type { S3Server } from '../../../src/frontend/s3/api/server.js';
-import type { PoolObjects } from '../../../src/namespace/objects/pool-objects.js';
+import type { PoolObjects } from '../../../src/objects/pool-objects.js';
 import { KEY, USER } from '../../frontend/s3/server-rig.js';
 import { openPool, type Pool, type Test } from '../../namespace/fixture.js';
-import { connectLoans } from '../../namespace/loans/rig.js';
+import { connectLoans } from '../../partitioning/loans/rig.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
 import { run } from '../run.js';
 import type { TestEtcd } from './etcd.js';

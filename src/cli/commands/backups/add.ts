@@ -5,10 +5,10 @@ import { refuse } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../config/pool-definition.js';
 import { isDirectoryAddress, liesIn } from '../../../disk/object/directory-address.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
-import { checkBackupName } from '../../../pool/backups/definitions.js';
-import { normaliseTarget } from '../../../pool/backups/open-target.js';
-import { parseKeep } from '../../../pool/backups/retention.js';
-import { isSshAddress } from '../../../replication/ssh/address.js';
+import { checkBackupName } from '../../../backup/definitions.js';
+import { normaliseDestination } from '../../../backup/open-destination.js';
+import { parseKeep } from '../../../backup/retention.js';
+import { isSshAddress } from '../../../backup/ssh/address.js';
 import { isTyped, readKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, parseSeconds } from '../../shared/parameters.js';
@@ -58,10 +58,10 @@ async function storeFields(session: Session, client: Client, address: string, fi
       );
     return { credentials, key: await unlock(session, header, file) };
   }
-  const { newStoreKey } = await import('../../../replication/store/keys.js');
+  const { newRepositoryKey } = await import('../../../backup/repository/keys.js');
   const typed = async () => (await readNewSecret(session, undefined, '--backup-key-file', { directories: [] })).secret;
   const secret = unencrypted ? 'unencrypted' : isTyped(session, file) ? await typed() : await readKeyFile(session, file);
-  return { credentials, ...(await newStoreKey({ clock: systemClock, random: systemRandom }, secret)) };
+  return { credentials, ...(await newRepositoryKey({ clock: systemClock, random: systemRandom }, secret)) };
 }
 
 /** Each partition is a pool with files of its own. */
@@ -80,7 +80,7 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
     '--to <ADDRESS>': {
       about: "a directory, ssh://HOST/POOL/DIR or 's3://BUCKET/PREFIX?endpoint=URL'",
       required: true,
-      parse: normaliseTarget,
+      parse: normaliseDestination,
     },
     '--path <DIR>': 'copy only this directory; the default is the entire pool',
     '--every <DURATION>': { about: 'run it at this interval, such as 1h; by default it runs only on request', parse: parseEvery },

@@ -1,4 +1,4 @@
-/** `ostraka backup`: runs, checks and removes backups, and promotes replicas. */
+/** `ostraka backup`: runs, checks and removes backups, and promotes mirrors. */
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';

@@ -2,8 +2,8 @@
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { deriveSlotKey, slotFingerprint } from '../../../base/crypto/key-slots.js';
 import { refuse } from '../../../base/errors.js';
-import { normaliseTarget } from '../../../pool/backups/open-target.js';
-import { isSshAddress } from '../../../replication/ssh/address.js';
+import { normaliseDestination } from '../../../backup/open-destination.js';
+import { isSshAddress } from '../../../backup/ssh/address.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
 import { KEY_FILE, ownCredentials, unlock } from './places.js';
@@ -36,16 +36,16 @@ backup at another address.`,
 });
 
 export const testKey = command('test-key', 'test whether a key opens a backup, and print its fingerprint', {
-  takes: { '--from <ADDRESS>': { about: 'a directory or an s3:// address', required: true, parse: normaliseTarget }, ...KEY_FILE },
+  takes: { '--from <ADDRESS>': { about: 'a directory or an s3:// address', required: true, parse: normaliseDestination }, ...KEY_FILE },
   help: `
 The command needs no pool, and reads only the backup's header. Compare the
 fingerprint with that on the recovery sheet.`,
   examples: ['--from /mnt/usb/nas --backup-key-file key'],
 }).action(async (session, { from: address, backupKeyFile: file }) => {
   if (isSshAddress(address)) refuse('EINVAL', 'a backup over ssh has no key');
-  const { readCurrentSlot, readStoreHeader } = await import('../../../replication/store/open-store.js');
+  const { readCurrentSlot, readRepositoryHeader } = await import('../../../backup/repository/open-repository.js');
   const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
-  const key = await unlock(session, await readStoreHeader(options), file);
+  const key = await unlock(session, await readRepositoryHeader(options), file);
   const fingerprint = slotFingerprint(key.slot ?? refuse('EINVAL', 'the backup at this address is not encrypted'));
   const current = await readCurrentSlot(options, key);
   const currentFingerprint = current === undefined ? null : slotFingerprint(current);

@@ -1,14 +1,14 @@
-/** `ostraka backup list`: shows the backups and replicas of a pool, or the points in time at a target. */
+/** `ostraka backup list`: shows the backups and mirrors of a pool, or the points in time at a target. */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
 import { backupWarnings } from '../../../monitoring/api/copies-text.js';
-import type { BackupReport, CopiesReport, ReplicaReport } from '../../../pool/backups/backup-report.js';
-import { shortId } from '../../../pool/backups/choose-point.js';
-import { isAtRisk } from '../../../pool/backups/damage-text.js';
-import { Meter } from '../../../pool/backups/meter.js';
-import { normaliseTarget, withTarget } from '../../../pool/backups/open-target.js';
-import type { PointReport } from '../../../pool/backups/results.js';
-import { isSshAddress } from '../../../replication/ssh/address.js';
+import type { BackupReport, CopiesReport, MirrorReport } from '../../../backup/backup-report.js';
+import { shortId } from '../../../backup/choose-point.js';
+import { isAtRisk } from '../../../backup/damage-text.js';
+import { Meter } from '../../../backup/meter.js';
+import { normaliseDestination, withDestination } from '../../../backup/open-destination.js';
+import type { PointReport } from '../../../backup/results.js';
+import { isSshAddress } from '../../../backup/ssh/address.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
@@ -37,7 +37,7 @@ function backupRow(backup: BackupReport): Cell[] {
   ];
 }
 
-function replicaRow({ path, source, state_at: at, received_at: received, transfer }: ReplicaReport): Cell[] {
+function replicaRow({ path, source, state_at: at, received_at: received, transfer }: MirrorReport): Cell[] {
   return [path, source?.path, at === null ? null : formatTime(at), received === null ? null : formatSince(received), transfer];
 }
 
@@ -59,12 +59,12 @@ async function pointsAt(session: Session, address: string, file: string | undefi
   const options = { clock: systemClock, random: systemRandom, gauge: new Meter(systemClock), signal: new AbortController().signal };
   if (isSshAddress(address)) {
     refuseKey(file);
-    return withTarget({ address }, options, (target) => target.points());
+    return withDestination({ address }, options, (target) => target.points());
   }
   const credentials = ownCredentials(session, address);
-  const { readStoreHeader } = await import('../../../replication/store/open-store.js');
-  const key = await unlock(session, await readStoreHeader({ ...options, address, credentials }), file);
-  return withTarget({ address, credentials, key }, options, async (target) => {
+  const { readRepositoryHeader } = await import('../../../backup/repository/open-repository.js');
+  const key = await unlock(session, await readRepositoryHeader({ ...options, address, credentials }), file);
+  return withDestination({ address, credentials, key }, options, async (target) => {
     for (const point of (await target.unreadablePoints?.()) ?? [])
       session.output.warning(`the record of point ${point} is missing or damaged.`);
     return target.points();
@@ -91,7 +91,7 @@ export const list = remoteCommand('list', "list a pool's backups and replicas, o
   takes: {
     '[NAME]': 'the pool',
     '[BACKUP]': "list the points at this backup's target",
-    '--from <ADDRESS>': { about: 'list the points at this address, without any pool', parse: normaliseTarget, local: true },
+    '--from <ADDRESS>': { about: 'list the points at this address, without any pool', parse: normaliseDestination, local: true },
     ...KEY_FILE,
   },
   examples: ['photos', 'photos cloud', '--from s3://backups/nas --backup-key-file key'],

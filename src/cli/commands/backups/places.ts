@@ -6,7 +6,7 @@ import { refuse } from '../../../base/errors.js';
 import { parseRate } from '../../../base/values/size.js';
 import type { StoreCredentials } from '../../../disk/s3/credentials.js';
 import { parseStoreAddress } from '../../../disk/s3/address.js';
-import type { StoreHeader, StoreKey } from '../../../replication/store/api.js';
+import type { RepositoryHeader, RepositoryKey } from '../../../backup/repository/api.js';
 import { askPassphrase, isTyped, readKeyFile } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
 import { invalid } from '../../shared/parameters.js';
@@ -49,14 +49,18 @@ export function ownCredentials({ remote }: Session, address: string): StoreCrede
 }
 
 /** Opens the header of a store with the key in `file`, or with a passphrase that it asks for. */
-export async function unlock(session: Session, header: StoreHeader | null | undefined, file: string | undefined): Promise<StoreKey> {
+export async function unlock(
+  session: Session,
+  header: RepositoryHeader | null | undefined,
+  file: string | undefined,
+): Promise<RepositoryKey> {
   if (header === null || header === undefined)
     return refuse('ENOENT', 'there is no backup at this address', 'Check the address. If it is on a disk, see that the disk is mounted.');
-  const { unlockStore } = await import('../../../replication/store/keys.js');
-  if (!isTyped(session, file)) return unlockStore(header, await readKeyFile(session, file));
-  if (header.slots.length === 0) return unlockStore(header, undefined);
+  const { unlockRepository } = await import('../../../backup/repository/keys.js');
+  if (!isTyped(session, file)) return unlockRepository(header, await readKeyFile(session, file));
+  if (header.slots.length === 0) return unlockRepository(header, undefined);
   if (!session.output.interactive) refuse('ENOKEY', 'the backup is encrypted', 'Give its key with --backup-key-file FILE.');
-  return unlockStore(header, await askPassphrase(session, 'Passphrase of the backup: '));
+  return unlockRepository(header, await askPassphrase(session, 'Passphrase of the backup: '));
 }
 
 /** @throws OperatingError EINVAL if a key was given for another pool */

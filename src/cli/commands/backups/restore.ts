@@ -1,8 +1,8 @@
 /** `ostraka backup restore`: restores a point in time into a directory. */
 import { must } from '../../../base/assert.js';
 import { parsePast } from '../../../base/values/moment.js';
-import { normaliseTarget } from '../../../pool/backups/open-target.js';
-import { isSshAddress } from '../../../replication/ssh/address.js';
+import { normaliseDestination } from '../../../backup/open-destination.js';
+import { isSshAddress } from '../../../backup/ssh/address.js';
 import { remoteCommand } from '../../shared/command.js';
 import { formatTime, nowMs } from '../../shared/values.js';
 import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock } from './places.js';
@@ -46,7 +46,7 @@ which opens them to no new user and can be deleted again.`,
   ],
 }).action(async (session, { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact, ...given }) => {
   const { output, pool } = session;
-  const address = /[:/]/.test(from) ? normaliseTarget(from) : undefined;
+  const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
   if (address !== undefined && isSshAddress(address)) refuseKey(file);
   const { received } = await session.open(async (client) => {
     const request = {

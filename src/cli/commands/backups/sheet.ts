@@ -3,7 +3,7 @@ import type { Recovery } from '../../../admin/backups/recovery.js';
 import { shellWord } from '../../../base/printable.js';
 import { isDirectoryAddress } from '../../../disk/object/directory-address.js';
 import { parseStoreAddress } from '../../../disk/s3/address.js';
-import { isSshAddress } from '../../../replication/ssh/address.js';
+import { isSshAddress } from '../../../backup/ssh/address.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 
 const KEY_FILE = 'backup.key';

@@ -9,9 +9,9 @@ import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../durability/jobs/progress.js';
-import type { TransferProgress } from '../../../pool/backups/backup-report.js';
-import { INCOMPLETE, type Incomplete } from '../../../pool/backups/results.js';
-import { BytePipe, writeAll } from '../../../replication/byte-pipe.js';
+import type { TransferProgress } from '../../../backup/backup-report.js';
+import { INCOMPLETE, type Incomplete } from '../../../backup/results.js';
+import { BytePipe, writeAll } from '../../../backup/transfer/byte-pipe.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';

@@ -8,7 +8,7 @@ import { readDefinition } from '../../../config/pool-definition.js';
 import { isDirectoryAddress, liesIn } from '../../../disk/object/directory-address.js';
 import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
-import type { StoreKey } from '../../../replication/store/api.js';
+import type { RepositoryKey } from '../../../backup/repository/api.js';
 import { placesOf, STANDARD_INPUT } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
 import { assignment, unitNames } from '../mounting/service-units.js';
@@ -34,7 +34,7 @@ export async function warnOfKeyFile({ folders, output, pool, remote }: Session, 
     output.warning("the key file is on the backup's own disk, so anyone who has that disk can read the backup. Keep the key elsewhere.");
 }
 
-export function warnOfReplacedKey({ output }: Session, key: StoreKey | undefined, current: string | null): void {
+export function warnOfReplacedKey({ output }: Session, key: RepositoryKey | undefined, current: string | null): void {
   if (key?.slot !== undefined && current !== null && slotFingerprint(key.slot) !== current)
     output.warning(
       `this key was replaced by the one with the fingerprint ${current}, and may stop working. If you lack that one, run "ostraka backup change-key".`,

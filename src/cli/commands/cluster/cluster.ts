@@ -50,8 +50,8 @@ import {
   formatEtcdOptions,
   parseServerUrl,
   KNOWN_ETCD,
-  findTarget,
-  type Target,
+  findCluster,
+  type FoundCluster,
 } from './etcd-options.js';
 import { etcdCommands } from './etcd.js';
 import { partitionCommands } from './partition.js';
@@ -241,7 +241,7 @@ const status = remoteCommand('status', "show a cluster's nodes, leaders, replica
 }).action(async ({ context, folders, output, pool, remote, send }, { check = false, ...given }) => {
   // With --endpoint, this refuses the other options for etcd.
   etcdSettingsOf(given);
-  const target = remote ? undefined : await findTarget(folders, pool, given);
+  const target = remote ? undefined : await findCluster(folders, pool, given);
   const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
   const partitions = await Promise.all(
     report.partitions.map(async (partition): Promise<PartitionHealth> => {
@@ -267,7 +267,7 @@ interface PartitionHealth extends PartitionReport, Pick<StatusReport, 'backups' 
   readonly used_bytes: number | null;
 }
 
-function readReport(output: Output, target: Target): Promise<ClusterReport> {
+function readReport(output: Output, target: FoundCluster): Promise<ClusterReport> {
   return withEtcd(target, (kv) =>
     readClusterReport(kv).catch(async (error: unknown) => {
       ignoreFailure(error);
@@ -344,7 +344,7 @@ chosen node then leads the partition whenever it is running, until --auto.`,
   examples: ['big --partition 2 --to h3', 'big --partition 2 --auto'],
 }).action(async ({ context, folders, output, pool }, { to, auto, ...given }) => {
   if ((to === undefined) === (auto === undefined)) refuse('EINVAL', 'give either --to NODE or --auto');
-  const target = await findTarget(folders, pool, given);
+  const target = await findCluster(folders, pool, given);
   await withEtcd(target, async (kv) => {
     const registry = await readRegistry(kv);
     const partition = partitionOf(registry, target, given.partition);
@@ -358,7 +358,7 @@ chosen node then leads the partition whenever it is running, until --auto.`,
 });
 
 /** @throws OperatingError EINVAL */
-function partitionOf({ config }: Registry, { own }: Target, text: string | undefined): number {
+function partitionOf({ config }: Registry, { own }: FoundCluster, text: string | undefined): number {
   const { partitions } = config;
   if (text === undefined && (partitions === 1 || (own?.partition ?? 0) > 0)) return own?.partition ?? 0;
   if (text !== undefined && /^\d+$/.test(text) && Number(text) < partitions) return Number(text);
@@ -404,7 +404,7 @@ machine also runs a store or a member of etcd, replace those separately, with
 "ostraka disk replace" and etcdctl.`,
   examples: ['big', 'big --node h3'],
 }).action(async ({ context, folders, output, pool }, given) => {
-  const target = await findTarget(folders, pool, given);
+  const target = await findCluster(folders, pool, given);
   const node =
     given.node ?? target.own?.node.name ?? refuse('EINVAL', 'this machine is not a node', 'Name the node to remove with --node.');
   if (node === target.own?.node.name) await removeSelf(context, target, given.force === true);
@@ -413,7 +413,7 @@ machine also runs a store or a member of etcd, replace those separately, with
   output.result({ name: target.name, node });
 });
 
-async function removeOther(context: Context, target: Target, node: string): Promise<void> {
+async function removeOther(context: Context, target: FoundCluster, node: string): Promise<void> {
   await withEtcd(target, async (kv) => {
     const registry = await readRegistry(kv);
     checkNode(registry, node);
@@ -422,7 +422,7 @@ async function removeOther(context: Context, target: Target, node: string): Prom
   await beginAction(context, target.name, 'cluster-leave', { node })('ok');
 }
 
-async function removeSelf(context: Context, target: Target, force: boolean): Promise<void> {
+async function removeSelf(context: Context, target: FoundCluster, force: boolean): Promise<void> {
   const { folders, output } = context;
   const { node } = must(target.own, 'this machine is a node');
   await refuseNodeMounts(folders, target.name);

@@ -109,7 +109,7 @@ export function etcdWarnings({ endpoints, certFile, user }: EtcdSettings): strin
 }
 
 /** A cluster, as a command has found it. */
-export interface Target {
+export interface FoundCluster {
   readonly name: string;
   readonly etcd: EtcdSettings;
   /** Undefined on a machine that has not joined. */
@@ -117,14 +117,14 @@ export interface Target {
 }
 
 /** @param name the cluster, or one of its partitions @throws OperatingError ENOENT if this machine does not know how to reach it */
-export async function findTarget(folders: Folders, name: string, given: EtcdArguments): Promise<Target> {
+export async function findCluster(folders: Folders, name: string, given: EtcdArguments): Promise<FoundCluster> {
   const own = (await findDefinition(folders, name))?.cluster;
   const etcd = etcdSettingsOf(given) ?? own?.etcd;
   if (etcd !== undefined) return { name: own?.name ?? name, etcd, own };
   return refuse('ENOENT', `this machine is not a node of a cluster named "${name}"`, 'Give --etcd, or run the command on a node.');
 }
 
-export async function withEtcd<T>({ name, etcd }: Pick<Target, 'name' | 'etcd'>, use: (kv: KeyValueStore) => Promise<T>): Promise<T> {
+export async function withEtcd<T>({ name, etcd }: Pick<FoundCluster, 'name' | 'etcd'>, use: (kv: KeyValueStore) => Promise<T>): Promise<T> {
   checkPoolName(name);
   const kv = await (await import('../../../cluster/etcd/connect.js')).connectEtcd(etcd, name, {});
   try {

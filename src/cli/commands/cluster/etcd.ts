@@ -3,7 +3,7 @@ import { refuse } from '../../../base/errors.js';
 import { isPoolName } from '../../../config/pool-definition.js';
 import { beginAction } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
-import { etcdWarnings, findTarget, KNOWN_ETCD, memberUrls, withEtcd } from './etcd-options.js';
+import { etcdWarnings, findCluster, KNOWN_ETCD, memberUrls, withEtcd } from './etcd-options.js';
 
 const NAMES = { '<NAME>': 'the cluster', '<LABEL>': 'your name for the further etcd' } as const;
 
@@ -20,7 +20,7 @@ Running nodes follow a change of the members within seconds.`,
   examples: ['big second --members h4,h5,h6'],
 }).action(async ({ context, folders, output, pool }, { label, members, lost = false, ...given }) => {
   if (!isPoolName(label)) refuse('EINVAL', 'the label is not valid', 'Give 1 to 63 letters, digits, dots, dashes and underscores.');
-  const target = await findTarget(folders, pool, given);
+  const target = await findCluster(folders, pool, given);
   const endpoints = memberUrls(members, target.etcd);
   const { setLogEtcd } = await import('../../../node/growth/log-etcds.js');
   const warnings = await withEtcd(target, (kv) => setLogEtcd(kv, { name: label, endpoints, lost }));
@@ -35,7 +35,7 @@ const remove = command('remove', 'forget a further etcd that holds no partition'
   takes: { ...NAMES, ...KNOWN_ETCD },
   examples: ['big second'],
 }).action(async ({ context, folders, output, pool }, { label, ...given }) => {
-  const target = await findTarget(folders, pool, given);
+  const target = await findCluster(folders, pool, given);
   const { removeLogEtcd } = await import('../../../node/growth/log-etcds.js');
   await withEtcd(target, (kv) => removeLogEtcd(kv, label));
   await beginAction(context, target.name, 'cluster-etcd-remove', { label })('ok');

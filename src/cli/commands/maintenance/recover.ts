@@ -27,7 +27,7 @@ import type { Context } from '../../shared/context.js';
 import { hasUsed } from '../../shared/locked-pool.js';
 import { typedPaths, type Output } from '../../shared/output.js';
 import { needsConfirmation } from '../../shared/parameters.js';
-import { type Target, etcdOptions, findTarget, withEtcd } from '../cluster/etcd-options.js';
+import { type FoundCluster, etcdOptions, findCluster, withEtcd } from '../cluster/etcd-options.js';
 
 /** How many affected files are printed. The full list of lost files is written to a file. */
 const SHOWN_FILES = 50;
@@ -85,7 +85,7 @@ For a cluster:
     refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-snapshot');
   if (discardUnknown) return discard(context, yes);
   if (hasOptions || definition?.cluster !== undefined) {
-    if (fromSnapshot === undefined) return recoverWithoutEtcd(context, await findTarget(folders, pool, given), given.disk ?? [], yes);
+    if (fromSnapshot === undefined) return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
     throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-snapshot', {
       hint: 'To return a partition to an index backup or export, use "ostraka index import".',
     });
@@ -273,7 +273,7 @@ async function printLosses(
 }
 
 /** Two clusters on the same stores would free each other's data. */
-async function refuseRunning({ name, etcd, own }: Target): Promise<void> {
+async function refuseRunning({ name, etcd, own }: FoundCluster): Promise<void> {
   if (own === undefined || own.etcd.endpoints.join() === etcd.endpoints.join()) return;
   const { findRegistry } = await import('../../../cluster/registry/registry.js');
   const registry = await withEtcd({ name, etcd: own.etcd }, findRegistry).catch(ignoreFailure);
@@ -284,7 +284,7 @@ async function refuseRunning({ name, etcd, own }: Target): Promise<void> {
 }
 
 /** Restores a cluster whose etcd is lost or was rolled back. */
-async function recoverWithoutEtcd(context: Context, target: Target, disk: readonly string[], yes: boolean): Promise<void> {
+async function recoverWithoutEtcd(context: Context, target: FoundCluster, disk: readonly string[], yes: boolean): Promise<void> {
   const { folders, output } = context;
   const { name } = target;
   if (target.own === undefined && disk.length === 0)

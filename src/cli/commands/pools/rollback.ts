@@ -13,7 +13,7 @@ import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { FAILURES_KEPT_MAX, sourceNames } from './snapshot-paths.js';
 
-interface Target {
+interface SnapshotPath {
   readonly name: string;
   readonly path: string[];
 }
@@ -56,7 +56,7 @@ exit code is then 1. If the command is interrupted, run it again.`,
 );
 
 /** The summary goes to standard error with the question. @throws OperatingError EINVAL without a terminal; ECANCELED */
-async function confirm(output: Output, client: Client, target: Target, what: string): Promise<void> {
+async function confirm(output: Output, client: Client, target: SnapshotPath, what: string): Promise<void> {
   let counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   for await (const { state, done } of taskPages(client, { verb: 'snapshot-rollback-summary', ...target })) {
     counts = state;
@@ -82,7 +82,7 @@ const totalsText = ({ restored, removed, moved }: RollbackState): string[] => [
 async function rollBack(
   output: Output,
   client: Client,
-  target: Target,
+  target: SnapshotPath,
 ): Promise<{ state: RollbackState; failures: RollbackItem[]; omissions: RollbackItem[] }> {
   const startMs = systemClock.monotonicMs();
   const [failures, omissions]: [RollbackItem[], RollbackItem[]] = [[], []];

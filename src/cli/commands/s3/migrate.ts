@@ -6,9 +6,9 @@ import { asOperatingError, OperatingError, refuse } from '../../../base/errors.j
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../durability/jobs/progress.js';
-import { keysOf } from '../../../pool/migration/access.js';
-import { fractionOf, isRunning } from '../../../pool/migration/progress.js';
-import { normaliseSource, type Migration, type Problem } from '../../../pool/migration/reports.js';
+import { keysOf } from '../../../migration/access.js';
+import { fractionOf, isRunning } from '../../../migration/progress.js';
+import { normaliseSource, type Migration, type Problem } from '../../../migration/reports.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';

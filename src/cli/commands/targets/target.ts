@@ -6,7 +6,7 @@ import { plural } from '../../../base/plural.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { spanText } from '../../../monitoring/api/copies-text.js';
 import { behindText, droppedText, refusedText } from '../../../monitoring/api/targets-text.js';
-import { BACKLOG_DEFAULT } from '../../../pool/targets/limits.js';
+import { BACKLOG_DEFAULT } from '../../../targets/limits.js';
 import { readKeyFile } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { type Given, invalid, names, POOL } from '../../shared/parameters.js';

@@ -5,7 +5,7 @@ import type { SnapshotStore } from '../../../namespace/api/snapshots.js';
 import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
 import type { SiteRequest, Site } from '../../s3/api/site.js';
-import type { Target } from '../../s3/protocol/target.js';
+import type { RequestUri } from '../../s3/protocol/request-uri.js';
 import type { Actor, LocalUser, Session } from './route.js';
 
 export interface AuditedAction {
@@ -28,7 +28,7 @@ export interface ConsoleBackend {
   /** Presigns a download with a user's own key. @throws OperatingError */
   share(signer: Signer, wanted: { readonly bucket: string; readonly key: string; readonly seconds: number }): Promise<unknown>;
   /** Has another partition of a cluster run a user's S3 request. Returns undefined if the request is this one's. @throws S3Error */
-  readonly forward?: ((request: SiteRequest, signer: Signer, target: Target) => Promise<S3Response | undefined>) | undefined;
+  readonly forward?: ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
   /** Resolves when the line is durable. */
   record(actor: Actor, action: AuditedAction): Promise<void>;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;

@@ -4,8 +4,8 @@ import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../namespace/api/modes.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { Path, PathEntry, PathStore } from '../../../namespace/api/path-store.js';
 import type { Snapshot } from '../../../namespace/api/snapshots.js';
-import { keyAt } from '../../../namespace/objects/key-places.js';
-import { toBytes, toText } from '../../../namespace/objects/keys.js';
+import { keyAt } from '../../../objects/key-places.js';
+import { toBytes, toText } from '../../../objects/keys.js';
 import type { BucketPlace, EntryReport, ListingReport } from './messages.js';
 import { escapedOf, textOf } from './parameters.js';
 

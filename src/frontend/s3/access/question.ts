@@ -11,7 +11,7 @@ import { ACCOUNT, resourceArn, roleArn, userArn } from '../policy/arns.js';
 import type { Question } from '../policy/evaluate.js';
 import { seesExistingTags, type ConditionKey } from '../policy/keys.js';
 import { decodeTags, objectTags } from '../protocol/tags.js';
-import { decodeCopySource } from '../protocol/target.js';
+import { decodeCopySource } from '../protocol/request-uri.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
 import { OWNERSHIPS } from './bucket-rules.js';
 import type { Sender, Wanted } from './request.js';

@@ -44,7 +44,7 @@ export interface ServedOutbox extends Pick<Outbox, 'enable' | 'replicationStatus
   setRules(bucket: store.Bucket, change: () => Partial<BucketRules>): Promise<BucketRules>;
 }
 
-export interface ServedStore extends Pick<store.ObjectStore, 'classes' | 'settled' | 'isInReplica' | 'head' | 'list' | 'updateMetadata'> {
+export interface ServedStore extends Pick<store.ObjectStore, 'classes' | 'settled' | 'isInMirror' | 'head' | 'list' | 'updateMetadata'> {
   readonly accounts: ServedAccounts;
   readonly buckets: Omit<store.Buckets, 'setOwner'>;
   readonly uploads: ServedUploads;

@@ -1,7 +1,7 @@
 /** Finds out how a request is signed, and which user has signed it. */
 import type { Clock } from '../../../base/async/clock.js';
 import { S3Error } from '../protocol/errors.js';
-import { asBytes } from '../protocol/target.js';
+import { asBytes } from '../protocol/request-uri.js';
 import { TOKEN_NAME, type Signed, type SignedRequest } from './credentials.js';
 import { Keyring, type Directory } from './keyring.js';
 import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';

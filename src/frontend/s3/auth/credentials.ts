@@ -5,12 +5,12 @@ import { isoTime } from '../../../base/values/moment.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX } from '../protocol/limits.js';
-import type { Target } from '../protocol/target.js';
+import type { RequestUri } from '../protocol/request-uri.js';
 
 /** A request as it was received. */
 export interface SignedRequest {
   readonly method: string;
-  readonly target: Target;
+  readonly target: RequestUri;
   readonly headers: ReadonlyMap<string, string>;
 }
 

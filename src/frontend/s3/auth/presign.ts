@@ -1,7 +1,7 @@
 /** Presigns the URL of a GetObject, or signs the headers of a request, with Signature Version 4. */
 import { isoTime } from '../../../base/values/moment.js';
 import type { AccessKey } from '../../../namespace/api/accounts.js';
-import { percentEncode, percentEncodePath, type Target } from '../protocol/target.js';
+import { percentEncode, percentEncodePath, type RequestUri } from '../protocol/request-uri.js';
 import { TOKEN_NAME } from './credentials.js';
 import { sign, signingKey, stringToSign, V4_ALGORITHM } from './signature-v4.js';
 
@@ -30,7 +30,7 @@ export function presignGet({ origin, host }: URL, path: string, { key, region, s
 /** Returns the URL and the headers of a request whose body is not signed. @param given with names in lower case */
 export function signHeaders(
   method: string,
-  target: Target,
+  target: RequestUri,
   given: ReadonlyMap<string, string>,
   { key, region, startSeconds }: Signing,
 ): { url: string; headers: Map<string, string> } {

@@ -2,7 +2,7 @@
 import { createHmac } from 'node:crypto';
 import type { Identity } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
-import { asBytes, type Target } from '../protocol/target.js';
+import { asBytes, type RequestUri } from '../protocol/request-uri.js';
 import { expired, requestTime, sameSignature, type Signed, type SignedRequest, TOKEN_NAME, withoutToken } from './credentials.js';
 import type { Keyring, Presented } from './keyring.js';
 
@@ -22,7 +22,7 @@ const SUBRESOURCES = [
 ];
 
 /** Returns the forms in which clients sign a target. A bucket is signed with or without a final slash. */
-function resources({ rawPath, bucket, key, virtualHost, query }: Target): string[] {
+function resources({ rawPath, bucket, key, virtualHost, query }: RequestUri): string[] {
   const signed = SUBRESOURCES.filter((name) => query.has(name)).map((name) => (query.get(name) ? `${name}=${query.get(name)}` : name));
   const suffix = signed.length === 0 ? '' : `?${asBytes(signed.join('&'))}`;
   const paths =

@@ -6,7 +6,7 @@ import { isoTime } from '../../../base/values/moment.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
-import { percentEncode, percentEncodePath, type Target } from '../protocol/target.js';
+import { percentEncode, percentEncodePath, type RequestUri } from '../protocol/request-uri.js';
 import {
   expired,
   parseCompactTime,
@@ -99,7 +99,7 @@ const malformedQuery = malformedAs('AuthorizationQueryParametersError', 'Error p
 const malformedForm = malformedAs('InvalidArgument', 'Error parsing the x-amz-credential field');
 
 /** @param sortsValues false keeps the values of a repeated parameter in the order in which they were sent, as MinIO's clients sign them */
-function canonicalQuery({ query, repeats = [] }: Target, sortsValues: boolean): string {
+function canonicalQuery({ query, repeats = [] }: RequestUri, sortsValues: boolean): string {
   if (query.size === 0) return '';
   const order = (a: string, b: string): number => (a < b ? -1 : 1);
   return [...query, ...repeats]

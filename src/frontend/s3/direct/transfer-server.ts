@@ -3,7 +3,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { MessageStream } from '../../../base/async/message-stream.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { BLOB_BYTES_MAX } from '../../../base/limits.js';
-import { DraftBuffers } from '../../../namespace/objects/draft-buffers.js';
+import { DraftBuffers } from '../../../objects/draft-buffers.js';
 import { DirectStores, type DirectStoresOptions } from '../../../storage/direct/direct-stores.js';
 import { DIRECT_VERSION } from '../api/direct.js';
 import { Hasher } from '../hashing/hasher.js';

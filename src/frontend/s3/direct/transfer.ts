@@ -6,7 +6,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeater.js';
 import { freeChunk } from '../../../base/data/free-chunk.js';
 import { allSettled, ignoreFailure, refuse } from '../../../base/errors.js';
-import type { DraftBuffers } from '../../../namespace/objects/draft-buffers.js';
+import type { DraftBuffers } from '../../../objects/draft-buffers.js';
 import type { BlobSender, Span } from '../../../storage/api/direct.js';
 import type { DirectStores } from '../../../storage/direct/direct-stores.js';
 import type { Digests } from '../api/exchange.js';

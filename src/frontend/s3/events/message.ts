@@ -1,7 +1,7 @@
 /** Writes an event in the JSON of Amazon S3, for targets and for listeners. */
 import type { EventRow } from '../../../namespace/api/outbox.js';
 import { versionIdText } from '../../../namespace/api/version-ids.js';
-import { percentEncodePath } from '../protocol/target.js';
+import { percentEncodePath } from '../protocol/request-uri.js';
 
 /** Names the maker of a change that no S3 request has made. */
 function principalOf({ user, name }: EventRow): string {

@@ -9,7 +9,7 @@ import { CONTENT_HEADERS } from '../operations/metadata.js';
 import { S3Error } from '../protocol/errors.js';
 import { FORM_BYTES_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { tagsOfXml } from '../protocol/tags.js';
-import { asBytes, percentEncode, percentEncodePath } from '../protocol/target.js';
+import { asBytes, percentEncode, percentEncodePath } from '../protocol/request-uri.js';
 import { XML_DECLARATION, element, group, readXml } from '../protocol/xml.js';
 import { FormReader } from './form-reader.js';
 import { checkPolicy, type SizeRange } from './policy.js';

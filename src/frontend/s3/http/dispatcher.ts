@@ -18,7 +18,7 @@ import { addressGroup, type Proxies } from '../overload/addresses.js';
 import type { Admission } from '../overload/admission.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MAX } from '../protocol/limits.js';
-import { parseTarget, percentEncode, type Target } from '../protocol/target.js';
+import { parseRequestUri, percentEncode, type RequestUri } from '../protocol/request-uri.js';
 import { bucketOfSite, ERROR_CODE, errorPage, parseSiteTarget, WEBSITE_HOP } from '../protocol/website.js';
 import { answerSts, isStsRequest, stsErrorResponse } from '../sts/protocol.js';
 import type { Connection } from './connection.js';
@@ -160,15 +160,15 @@ export class Dispatcher {
   }
 
   /** @throws S3Error */
-  #targetOf(method: string, url: string, host: string, envelope: Envelope | undefined): Target {
+  #targetOf(method: string, url: string, host: string, envelope: Envelope | undefined): RequestUri {
     const { websites } = this.options;
     if (websites !== undefined) return parseSiteTarget(method, url, bucketOfSite(host, websites));
     if (envelope?.website !== undefined) return parseSiteTarget(method, url.slice(WEBSITE_HOP.length), envelope.website);
-    return parseTarget(url, host, envelope === undefined ? this.#domain : envelope.domain);
+    return parseRequestUri(url, host, envelope === undefined ? this.#domain : envelope.domain);
   }
 
   /** Returns the error to answer with, once it may be sent. */
-  async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing, target: Target | undefined): Promise<S3Error> {
+  async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing, target: RequestUri | undefined): Promise<S3Error> {
     const { partition } = this.options;
     if (partition === undefined) return ticket.refuse(asS3Error(thrown));
     const error = asClusterError((isErrno(thrown, 'EROFS') ? partition.refusal?.() : undefined) ?? thrown);

@@ -5,11 +5,11 @@ import type { EndedRequest } from '../api/audit.js';
 import type { RequestNotes } from '../api/caller.js';
 import type { S3Response } from '../api/exchange.js';
 import type { S3Error } from '../protocol/errors.js';
-import type { Target } from '../protocol/target.js';
+import type { RequestUri } from '../protocol/request-uri.js';
 import type { Incoming } from './incoming.js';
 import type { Outgoing } from './outgoing.js';
 
-function claimedKeyId(authorization: string | undefined, target: Target | undefined): string | undefined {
+function claimedKeyId(authorization: string | undefined, target: RequestUri | undefined): string | undefined {
   if (authorization !== undefined) return /(?:^AWS |Credential=)(\w+)[:/]/.exec(authorization)?.[1];
   return (target?.query.get('X-Amz-Credential') ?? target?.query.get('AWSAccessKeyId'))?.split('/', 1)[0];
 }
@@ -23,7 +23,7 @@ export function unparsableRequest(id: string, address: string, { status, s3Code 
 export class RequestRecord {
   readonly notes: RequestNotes = {};
   /** It stays undefined if the URL is invalid. */
-  target: Target | undefined;
+  target: RequestUri | undefined;
   /** The code of the S3 error. */
   error: string | undefined;
   readonly #startedMs: number;

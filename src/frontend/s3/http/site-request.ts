@@ -4,7 +4,7 @@ import type { Handler, S3Response } from '../api/exchange.js';
 import type { ScreenedRequest, SiteRequest } from '../api/site.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
-import { parseTarget, percentEncode } from '../protocol/target.js';
+import { parseRequestUri, percentEncode } from '../protocol/request-uri.js';
 import type { Incoming } from './incoming.js';
 import type { RequestRecord } from './request-record.js';
 import type { Ticket } from './ticket.js';
@@ -62,7 +62,7 @@ export function siteRequest(parts: Parts): SiteRequest {
 
 async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3Response> {
   const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
-  const { bucket, key, query, repeats } = (record.target = parseTarget(path, '', undefined));
+  const { bucket, key, query, repeats } = (record.target = parseRequestUri(path, '', undefined));
   const [{ headers }, { notes }] = [incoming, record];
   notes.identity = identity;
   parts.signed?.(identity.keyId);

@@ -127,7 +127,7 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
   const rules = new KeyRules(pass.configuration, key);
   // Reading the tags costs a lookup, which most versions are too young to need.
   if (!isDue(pass, rules.expiry(listed, undefined, newer)) && rules.transition(listed, undefined, newer, nowMs) === undefined) return [];
-  if (await store.isInReplica(bucket, key)) return [];
+  if (await store.isInMirror(bucket, key)) return [];
   const info = rules.needTags ? await store.head(bucket, key, version).catch(asOperatingError) : undefined;
   // One damaged object must not keep the rules from the keys that follow it.
   if (info instanceof OperatingError) return isKeyAway(info) ? [] : [unjudged(pass, rules, listed, newer, info)];
@@ -220,6 +220,6 @@ async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
 /** If the configuration changes between two steps, the pass may skip keys. @throws OperatingError if the bucket cannot be listed */
 export async function passStep(pass: Pass, cursor: Cursor): Promise<Step> {
   // The rules apply at the source of a replica, whose changes bring their results.
-  const prefix = (await pass.store.isInReplica(pass.bucket, '')) ? undefined : prefixesOf(pass.configuration)[cursor.prefix];
+  const prefix = (await pass.store.isInMirror(pass.bucket, '')) ? undefined : prefixesOf(pass.configuration)[cursor.prefix];
   return prefix === undefined ? uploadsStep(pass, cursor) : versionsStep(pass, cursor, prefix);
 }

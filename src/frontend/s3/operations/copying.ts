@@ -18,7 +18,7 @@ import { causeOf } from '../events/cause.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
-import { decodeCopySource } from '../protocol/target.js';
+import { decodeCopySource } from '../protocol/request-uri.js';
 import { element, xmlDocument } from '../protocol/xml.js';
 import { namedVersion, shownVersion, versionOf } from '../versions/naming.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';

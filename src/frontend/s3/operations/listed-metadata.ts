@@ -8,7 +8,7 @@ import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import { decide } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import type { Action } from '../policy/actions.js';
-import { percentEncode } from '../protocol/target.js';
+import { percentEncode } from '../protocol/request-uri.js';
 import { objectTags } from '../protocol/tags.js';
 import { element, group } from '../protocol/xml.js';
 import { CONTENT_HEADERS, metadataHeaders } from './metadata.js';

@@ -2,14 +2,14 @@
  * Finds the route of a request, has it authorised, and runs its operation. A route names every parameter and condition that its operation
  * understands. A request with another sub-resource or condition is refused, and any other parameter is ignored.
  */
-import { ReplicaError } from '../../../namespace/api/replica-error.js';
+import { MirrorError } from '../../../namespace/api/mirror-error.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
 import { checkEncryption, withEncryptionHeaders } from '../encryption/headers.js';
 import { S3Error } from '../protocol/errors.js';
 import { isSubResource } from '../protocol/parameters.js';
-import { repeatedParameter } from '../protocol/target.js';
+import { repeatedParameter } from '../protocol/request-uri.js';
 import { namedVersion } from '../versions/naming.js';
 import { asksForLock, LOCK_HEADERS } from '../versions/object-locks.js';
 import { refuseAbsentFeatures } from './absent-features.js';
@@ -75,7 +75,7 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
     else call.recheck = await demandOnObject(call, needed, name, content && (() => content(call)));
     if (found.guards?.includes('if-match') === true) await permitConditions(call, name, request.headers);
   }
-  if (changesData(found, request) && (await store.isInReplica(bucket, request.key))) throw new ReplicaError();
+  if (changesData(found, request) && (await store.isInMirror(bucket, request.key))) throw new MirrorError();
   refuseAbsentFeatures(request.headers);
   if (found.encryption === undefined) return found.run(call);
   checkEncryption(call, found.encryption);

@@ -76,10 +76,10 @@ const BY_TARGET = {
   ],
 } as const;
 
-type Target = keyof typeof BY_TARGET;
+type ResourceKind = keyof typeof BY_TARGET;
 
 /** An action that an operation of this server needs. */
-export type Action = (typeof BY_TARGET)[Target][number];
+export type Action = (typeof BY_TARGET)[ResourceKind][number];
 
 export const ACTIONS: readonly Action[] = Object.values(BY_TARGET).flat();
 
@@ -128,7 +128,7 @@ export const OTHER_SERVICE = /^(admin|kms|s3express|s3tables|s3vectors):[\w*?]+$
 const BY_NAME = new Map(ACTIONS.map((action) => [action.toLowerCase(), action]));
 const TARGETS = Object.fromEntries(
   Object.entries(BY_TARGET).flatMap(([target, actions]) => actions.map((action) => [action, target])),
-) as Record<Action, Target>;
+) as Record<Action, ResourceKind>;
 
 /** Finds an action by its name in any case. */
 export function actionNamed(text: string): Action | undefined {
@@ -136,6 +136,6 @@ export function actionNamed(text: string): Action | undefined {
 }
 
 /** Returns the kind of resource that an action applies to. */
-export function targetOf(action: Action): Target {
+export function targetOf(action: Action): ResourceKind {
   return TARGETS[action];
 }

@@ -2,7 +2,7 @@
 import { OperatingError, asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import { LockError } from '../../../namespace/api/locks.js';
 import { QuotaError } from '../../../namespace/api/quota-error.js';
-import { ReplicaError } from '../../../namespace/api/replica-error.js';
+import { MirrorError } from '../../../namespace/api/mirror-error.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
 
 /** The HTTP status and the default message of each code. */
@@ -174,7 +174,7 @@ const BY_ERRNO: Readonly<Partial<Record<ErrnoName, readonly [S3ErrorCode, string
 export function asS3Error(thrown: unknown): S3Error {
   if (thrown instanceof S3Error) return thrown;
   if (thrown instanceof ObjectError) return new S3Error(BY_REASON[thrown.reason], thrown.message, { cause: thrown });
-  if (thrown instanceof LockError || thrown instanceof ReplicaError)
+  if (thrown instanceof LockError || thrown instanceof MirrorError)
     return new S3Error('AccessDenied', `Access Denied: ${thrown.message}.`, { cause: thrown });
   if (thrown instanceof QuotaError) return new S3Error('QuotaExceeded', `The quota is exceeded: ${thrown.message}.`, { cause: thrown });
   const cause = asOperatingError(thrown);

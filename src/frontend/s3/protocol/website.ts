@@ -4,7 +4,7 @@ import { isIP } from 'node:net';
 import type { S3Response } from '../api/exchange.js';
 import type { WebsiteHosts } from '../api/server.js';
 import { S3Error } from './errors.js';
-import { percentDecode, type Target } from './target.js';
+import { percentDecode, type RequestUri } from './request-uri.js';
 
 export const ERROR_CODE = 'x-amz-error-code';
 
@@ -27,7 +27,7 @@ export function bucketOfSite(host: string | undefined, { domain, reserved }: Web
 }
 
 /** The query belongs to the page's scripts, so it is not decoded. @throws S3Error */
-export function parseSiteTarget(method: string, url: string, bucket: string): Target {
+export function parseSiteTarget(method: string, url: string, bucket: string): RequestUri {
   if (!['GET', 'HEAD', 'OPTIONS'].includes(method))
     throw new S3Error('MethodNotAllowed', undefined, { fields: { Method: method }, headers: { Allow: 'GET, HEAD, OPTIONS' } });
   const [, rawPath, query = ''] = /^(\/[^?]*)(?:\?(.*))?$/s.exec(url) ?? [];

@@ -3,12 +3,12 @@ import { OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { LockError } from '../../../namespace/api/locks.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
 import { QuotaError } from '../../../namespace/api/quota-error.js';
-import { ReplicaError } from '../../../namespace/api/replica-error.js';
+import { MirrorError } from '../../../namespace/api/mirror-error.js';
 import { ClusterError, Misdirected, summaryOf } from '../api/partition.js';
 import { S3Error } from '../protocol/errors.js';
 
 /** An error gets the first of these to which it belongs. Their positions also pass between nodes, so they must stay. */
-const CLASSES = [S3Error, ObjectError, LockError, QuotaError, ReplicaError, Misdirected, ClusterError, OperatingError] as const;
+const CLASSES = [S3Error, ObjectError, LockError, QuotaError, MirrorError, Misdirected, ClusterError, OperatingError] as const;
 
 export interface Failure {
   readonly kind: number;

@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import type { Counts } from '../../../base/data/counts.js';
-import { DraftBuffers } from '../../../namespace/objects/draft-buffers.js';
+import { DraftBuffers } from '../../../objects/draft-buffers.js';
 import type { BlobSender } from '../../../storage/api/direct.js';
 import type { Channel } from './channel.js';
 import {

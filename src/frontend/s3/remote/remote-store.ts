@@ -127,8 +127,8 @@ export class RemoteStore implements ServedStore {
     return this.#channel.call('checkWritable');
   }
 
-  async isInReplica(bucket: api.Bucket, key: string): Promise<boolean> {
-    return this.#settings.hasReplicas && this.#channel.call('isInReplica', nameOf(bucket), key);
+  async isInMirror(bucket: api.Bucket, key: string): Promise<boolean> {
+    return this.#settings.hasMirrors && this.#channel.call('isInMirror', nameOf(bucket), key);
   }
 
   head(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectInfo | undefined> {

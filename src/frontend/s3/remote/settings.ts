@@ -4,7 +4,7 @@
  * The owner counts each change in shared memory at its commit, and sends the changed rows ahead of any later answer. A worker compares that
  * generation with the one of its copy before each request, so no request that follows a change sees the old state (I11).
  */
-import { TableView, Tables } from '../../../namespace/accounts/account-tables.js';
+import { TableView, Tables } from '../../../objects/accounts/account-tables.js';
 import { STANDARD_CLASS, type Bucket, type ClassNames, type ObjectStore } from '../../../namespace/api/object-store.js';
 import type { ServedAccounts } from '../api/store.js';
 
@@ -20,10 +20,10 @@ export interface SettingsChange {
   readonly rows: readonly (readonly [table: TableName, name: string, row: object | undefined])[];
   /** The names by number, and each name with its number unless no request may select it. */
   readonly classes: { readonly names: readonly string[]; readonly numbers: ReadonlyMap<string, number | undefined> };
-  readonly hasReplicas: boolean;
+  readonly hasMirrors: boolean;
 }
 
-type Source = Pick<ObjectStore, 'accounts' | 'buckets' | 'classes' | 'hasReplicas'>;
+type Source = Pick<ObjectStore, 'accounts' | 'buckets' | 'classes' | 'hasMirrors'>;
 
 const byName = (rows: readonly { readonly name: string }[]): Map<string, object> => new Map(rows.map((row) => [row.name, row]));
 
@@ -49,7 +49,7 @@ export class SettingsFeed {
 
   /** Returns what has changed since the last call. */
   next(generation: number, rowsMax = Infinity): SettingsChange {
-    const { accounts, buckets, classes, hasReplicas } = this.store;
+    const { accounts, buckets, classes, hasMirrors } = this.store;
     const tables = accounts.revision === this.#revision ? [] : tablesOf(accounts);
     tables.push(['buckets', byName(buckets.all())]);
     const rows: SettingsChange['rows'][number][] = [];
@@ -66,7 +66,7 @@ export class SettingsFeed {
     if (rows.length < rowsMax) this.#revision = accounts.revision;
     const names = Array.from({ length: CLASS_NUMBERS }, (_, number) => classes.nameOf(number));
     const numbers = new Map(classes.names().map((name) => [name, classes.numberOf(name)]));
-    return { generation: rows.length < rowsMax ? generation : undefined, rows, classes: { names, numbers }, hasReplicas };
+    return { generation: rows.length < rowsMax ? generation : undefined, rows, classes: { names, numbers }, hasMirrors };
   }
 }
 
@@ -77,7 +77,7 @@ class CopiedAccounts extends TableView<Tables> implements ServedAccounts {
 /** The worker's side. */
 export class SettingsCopy implements ClassNames {
   readonly buckets = new Map<string, Bucket>();
-  hasReplicas = false;
+  hasMirrors = false;
   readonly #tables = new Tables();
   readonly accounts = new CopiedAccounts(this.#tables);
   #classes: SettingsChange['classes'] = { names: [], numbers: new Map() };
@@ -88,14 +88,14 @@ export class SettingsCopy implements ClassNames {
   /** @param generation returns the owner's present generation */
   constructor(private readonly generation: () => number) {}
 
-  apply({ generation = this.#generation, rows, classes, hasReplicas }: SettingsChange): void {
+  apply({ generation = this.#generation, rows, classes, hasMirrors }: SettingsChange): void {
     for (const [name, key, row] of rows) {
       const table: Map<string, object> = name === 'buckets' ? this.buckets : this.#tables[name];
       if (row === undefined) table.delete(key);
       else table.set(key, row);
       if (name !== 'buckets') this.accounts.revision++;
     }
-    [this.#generation, this.#classes, this.hasReplicas] = [generation, classes, hasReplicas];
+    [this.#generation, this.#classes, this.hasMirrors] = [generation, classes, hasMirrors];
     for (const wake of this.#waiting.splice(0)) wake();
   }
 

@@ -261,7 +261,7 @@ export class StoreHost {
     return {
       settled: () => store.settled(),
       checkWritable: () => store.checkWritable(),
-      isInReplica: (bucket, key) => store.isInReplica(this.#bucket(bucket), key),
+      isInMirror: (bucket, key) => store.isInMirror(this.#bucket(bucket), key),
       head: (named, key, version) => this.#onSource(named, (source, bucket) => source.head(bucket, key, version)),
       marker: (named, key, version) => this.#onSource(named, (source, bucket) => source.versions.marker(bucket, key, version)),
       list: (bucket, options) => store.list(this.#bucket(bucket), options),

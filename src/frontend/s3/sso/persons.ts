@@ -1,10 +1,10 @@
 /** Turns the claims of a verified token into a person's name, groups and policies. */
 import { sha256Of } from '../../../base/crypto/sha256.js';
-import { policyName } from '../../../namespace/accounts/policy-names.js';
-import { hasPolicy } from '../../../namespace/accounts/references.js';
+import { policyName } from '../../../objects/accounts/policy-names.js';
+import { hasPolicy } from '../../../objects/accounts/references.js';
 import { BUILT_IN_POLICY_NAMES, type AccountView, type Provider, type User } from '../../../namespace/api/accounts.js';
 import type { Claims, Person } from '../api/caller.js';
-import { percentEncode } from '../protocol/target.js';
+import { percentEncode } from '../protocol/request-uri.js';
 import { SUBJECT_CHARS_MAX } from './limits.js';
 
 /** These claims protect the token or the sign-in, and say nothing about the person. */

@@ -6,7 +6,7 @@ import type { Authenticated, Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import type { Source } from '../body/verified-body.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
-import { parseQuery } from '../protocol/target.js';
+import { parseQuery } from '../protocol/request-uri.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
 import { BODY_BYTES_MAX } from './limits.js';
 

@@ -8,7 +8,7 @@ import { FuseFrontEnd } from '../../../../src/frontend/fuse/front-end.js';
 import { OutdatedRecords } from '../../../../src/frontend/fuse/session/outdated-records.js';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { until } from '../../../namespace/fixture.js';
-import { BucketRig } from '../../../namespace/objects/fixture.js';
+import { BucketRig } from '../../../objects/fixture.js';
 import { FakeChannel } from '../fake-channel.js';
 import { standingClock } from '../session.js';
 

@@ -8,7 +8,7 @@ import { ControlDirectory, type ControlFile } from '../../../../src/frontend/fus
 import { ControlNamespace } from '../../../../src/frontend/fuse/session/control-namespace.js';
 import { CONTROL_INO, SnapshotDirectory } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../../src/namespace/api/namespace.js';
-import type { PoolNamespace } from '../../../../src/namespace/pool-namespace.js';
+import type { PoolNamespace } from '../../../../src/filesystem/pool-namespace.js';
 import { codeOf, O_WRONLY, openPool, ROOT, root, writeFile } from '../../../namespace/fixture.js';
 
 function withControl(namespace: PoolNamespace, file: ControlFile): ControlNamespace {

@@ -4,7 +4,7 @@ import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import type { S3ServerOptions } from '../../../../src/frontend/s3/api/server.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
 import type { Test } from '../../../namespace/fixture.js';
-import { BucketRig, owner } from '../../../namespace/objects/fixture.js';
+import { BucketRig, owner } from '../../../objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 import type { RawRequest } from '../operations/fixture.js';
 

@@ -1,6 +1,6 @@
 /** The requests and signatures that the Amazon S3 API reference publishes as examples. They are verified without a network. */
 import { Authenticator, type Authenticated } from '../../../../src/frontend/s3/auth/authenticator.js';
-import { parseTarget } from '../../../../src/frontend/s3/protocol/target.js';
+import { parseRequestUri } from '../../../../src/frontend/s3/protocol/request-uri.js';
 import { KEY, USER, sha256, type Headers } from '../server-rig.js';
 
 export interface Example {
@@ -90,7 +90,7 @@ export function authenticate(example: Example, { region = 'us-east-1', signature
     policy: () => undefined,
   };
   const clock = { now: () => ({ seconds: example.seconds, nanoseconds: 0 }) };
-  const target = parseTarget(example.url, example.headers.host ?? '', 's3.amazonaws.com');
+  const target = parseRequestUri(example.url, example.headers.host ?? '', 's3.amazonaws.com');
   const request = { method: example.method, target, headers: new Map(Object.entries(example.headers)) };
   return new Authenticator(accounts, { region, signatureV2, clock }).authenticate(request);
 }

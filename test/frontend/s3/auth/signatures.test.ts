@@ -4,7 +4,7 @@ import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { parseTarget } from '../../../../src/frontend/s3/protocol/target.js';
+import { parseRequestUri } from '../../../../src/frontend/s3/protocol/request-uri.js';
 import { KEY, ServerRig, USER, mutate, type Headers } from '../server-rig.js';
 import { EXAMPLES, authenticate, type Example } from './examples.js';
 
@@ -71,7 +71,7 @@ t.test('a damaged request is refused with a client error', async (t) => {
   const random = seededRandom(Number(process.env.SEED ?? 1));
   const damage = (text: string): string => mutate(random, Buffer.from(text, 'latin1')).toString('latin1');
   const meaning = ({ url, headers }: Example, name: string): string => {
-    const { key, query } = parseTarget(url, 'b.localhost', undefined);
+    const { key, query } = parseRequestUri(url, 'b.localhost', undefined);
     // Version 2 signs few parameters, and spaces mean nothing in these headers.
     const parameters = name.endsWith('V2') ? [] : [...query];
     const values = Object.entries(headers).map(([header, value]) =>

@@ -10,7 +10,7 @@ import { WRITES_BYTES_MAX } from '../../../../src/index/kv/entry.js';
 import { encodeObjectParts, parseEtag } from '../../../../src/index/schema/object-rows.js';
 import { METADATA_BYTES_MAX } from '../../../../src/namespace/limits.js';
 import { codeOf as errnoOf, O_RDONLY, O_WRONLY, root, rowsByTable } from '../../../namespace/fixture.js';
-import { contentOfReader, md5 } from '../../../namespace/objects/fixture.js';
+import { contentOfReader, md5 } from '../../../objects/fixture.js';
 import { AccessRig, deny, policyOf, sendRaw, toEveryone } from '../access/fixture.js';
 import { Bucket, bytesOf, codeOf } from '../operations/fixture.js';
 

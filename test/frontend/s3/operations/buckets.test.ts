@@ -3,7 +3,7 @@ import type { S3 } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { GiB } from '../../../../src/base/limits.js';
 import { ROOT, root, writeFile } from '../../../namespace/fixture.js';
-import { byBytes } from '../../../namespace/objects/fixture.js';
+import { byBytes } from '../../../objects/fixture.js';
 import { Bucket, codeOf, ServedRig, type RawRequest } from './fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { codeOf as errnoOf } from '../../../namespace/fixture.js';
-import { md5, owner } from '../../../namespace/objects/fixture.js';
+import { md5, owner } from '../../../objects/fixture.js';
 import { Bucket, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -4,7 +4,7 @@ import { seededRandom, systemClock, systemRandom } from '../../../../src/base/as
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
 import type { Test } from '../../../namespace/fixture.js';
 import { MemoryStorage } from '../../../namespace/memory-storage.js';
-import { BucketRig, owner } from '../../../namespace/objects/fixture.js';
+import { BucketRig, owner } from '../../../objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 
 export const Bucket = 'photos';

@@ -4,7 +4,7 @@ import type { CompletedPart, CreateMultipartUploadCommandInput } from '@aws-sdk/
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { collect } from '../../../namespace/fixture.js';
-import { md5 } from '../../../namespace/objects/fixture.js';
+import { md5 } from '../../../objects/fixture.js';
 import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { O_WRONLY, root, writeFile } from '../../../namespace/fixture.js';
-import { md5 } from '../../../namespace/objects/fixture.js';
+import { md5 } from '../../../objects/fixture.js';
 import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

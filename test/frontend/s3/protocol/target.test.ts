@@ -2,7 +2,7 @@
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { asS3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { parseTarget, percentEncode } from '../../../../src/frontend/s3/protocol/target.js';
+import { parseRequestUri, percentEncode } from '../../../../src/frontend/s3/protocol/request-uri.js';
 import { ObjectError } from '../../../../src/namespace/api/object-store.js';
 
 t.test('buckets and keys', async (t) => {
@@ -18,15 +18,18 @@ t.test('buckets and keys', async (t) => {
     ['//k', 'c.localhost', 'c', '/k'],
     ['/b/k', '[::1]:9000', 'b', 'k'],
   ] as const;
-  for (const [url, host, bucket, key] of cases) t.hasStrict(parseTarget(url, host, 's3.test'), { bucket, key }, `${host} ${url}`);
-  t.strictSame(Object.fromEntries(parseTarget('/b?a&c=1+2%2B=&&d=', 'h', undefined).query), { a: '', c: '1 2+=', d: '' });
+  for (const [url, host, bucket, key] of cases) t.hasStrict(parseRequestUri(url, host, 's3.test'), { bucket, key }, `${host} ${url}`);
+  t.strictSame(Object.fromEntries(parseRequestUri('/b?a&c=1+2%2B=&&d=', 'h', undefined).query), { a: '', c: '1 2+=', d: '' });
   t.equal(percentEncode("a-_.~/ *'é"), 'a-_.~%2F%20%2A%27%C3%A9');
 });
 
 t.test('invalid targets', async (t) => {
   for (const url of ['/b/%', '/b/%4g', '/b/%ff', '/b/%C0%AF', '/b/%ED%A0%80', '/b?x=%ff', '*', '//k'])
-    t.throws(() => parseTarget(url, 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidURI' }, url);
-  t.throws(() => parseTarget('/b?X-Amz-Expires=1&X-Amz-Expires=2', 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidArgument' });
+    t.throws(() => parseRequestUri(url, 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidURI' }, url);
+  t.throws(() => parseRequestUri('/b?X-Amz-Expires=1&X-Amz-Expires=2', 'h', undefined), {
+    name: 'OperatingError',
+    s3Code: 'InvalidArgument',
+  });
 });
 
 t.test("the store's errors", async (t) => {

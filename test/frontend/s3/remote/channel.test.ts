@@ -8,7 +8,7 @@ import { UNSTARTED_CALLS_MAX } from '../../../../src/frontend/s3/remote/limits.j
 import { LockError } from '../../../../src/namespace/api/locks.js';
 import { ObjectError } from '../../../../src/namespace/api/object-store.js';
 import { QuotaError } from '../../../../src/namespace/api/quota-error.js';
-import { ReplicaError } from '../../../../src/namespace/api/replica-error.js';
+import { MirrorError } from '../../../../src/namespace/api/mirror-error.js';
 import { settle } from '../../../disk/manual-clock.js';
 
 interface Calls {
@@ -90,7 +90,7 @@ t.test('an error keeps what decides the answer to an S3 client', async (t) => {
     new ObjectError('NoSuchUpload', 'no upload', 'Start one.'),
     new LockError('locked'),
     new QuotaError('a bucket', '1 byte'),
-    new ReplicaError(),
+    new MirrorError(),
     new Misdirected('photos', 3),
     ofCluster,
     new OperatingError('EROFS', 'read-only', { cause: ofCluster, disk: '/disk1' }),

@@ -11,7 +11,7 @@ import { SettingsFeed } from '../../../../src/frontend/s3/remote/settings.js';
 import type { Place } from '../../../../src/frontend/s3/remote/shared-memory.js';
 import { settle } from '../../../disk/manual-clock.js';
 import { codeOf, collect, pattern, until, type Test } from '../../../namespace/fixture.js';
-import { BucketRig, contentOfReader, md5, owner, reasonOf } from '../../../namespace/objects/fixture.js';
+import { BucketRig, contentOfReader, md5, owner, reasonOf } from '../../../objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 
 const USER = { name: 'main', policies: [], groups: [], disabled: false, ...owner };

@@ -7,7 +7,7 @@ import { Messages } from '../../../../src/frontend/s3/workers/protocol.js';
 import { WorkerProcess } from '../../../../src/frontend/s3/workers/worker-process.js';
 import { ManualClock } from '../../../disk/manual-clock.js';
 import type { Test } from '../../../namespace/fixture.js';
-import { BucketRig } from '../../../namespace/objects/fixture.js';
+import { BucketRig } from '../../../objects/fixture.js';
 
 async function spawn(t: Test): Promise<{ worker: WorkerProcess; far: Socket; clock: ManualClock }> {
   const [{ store }, clock, server] = [await BucketRig.open(t), new ManualClock(), createServer().listen(0, '127.0.0.1')];

@@ -1,0 +1,358 @@
+/**
+ * Keeps the backups of a pool and runs them by their schedules. All work on copies passes through `perform`, so that the daemon can end it.
+ * One piece of work at a time has a backup to itself: a run, a check, or a change of its definition.
+ */
+import type { Cancel } from '../base/async/clock.js';
+import { Mutex } from '../base/async/mutex.js';
+import { repeatEvery } from '../base/async/repeater.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../base/errors.js';
+import { isDirectoryAddress } from '../disk/object/directory-address.js';
+import { SUSPECTS_MAX } from './limits.js';
+import { cancelled } from './transfer/pump.js';
+import type { RepositoryHeader } from './repository/api.js';
+import { BACKUPS_MAX } from '../pool/limits.js';
+import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report.js';
+import { BackupRun, dropOwnSnapshots } from './backup-run.js';
+import { type Backup, checkBackupName, Definitions, noSuchBackup, type DestinationAccess } from './definitions.js';
+import { Meter } from './meter.js';
+import { targetsOverlap, withDestination } from './open-destination.js';
+import { backupReport, checkResult, mirrorReport } from './reports.js';
+import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
+import { Site, type SiteOptions, type Work } from './site.js';
+import type { Delivered, Destination, DestinationOptions } from './destination.js';
+import { Verification } from './verification.js';
+
+/** The clock is polled, because a timer would miss its jumps and a suspended machine. */
+const POLL_MS = 5000;
+/** The pause after a failed run begins with the first of these, and doubles up to the second. */
+const [RETRY_MS, RETRY_MS_MAX] = [15_000, 900_000];
+/** Each run holds some dozens of MiB. With two, a slow target does not hold up all the others. */
+const SCHEDULED_RUNS_MAX = 2;
+/** A stored failure is cut to this length. */
+const MESSAGE_CHARACTERS_MAX = 2000;
+/** If a store cannot be opened for one of these reasons, its address has answered without the backup. */
+const STORE_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBADMSG', 'ENOTEMPTY'];
+
+export type Settings = Pick<
+  Backup,
+  'name' | 'target' | 'path' | 'everySeconds' | 'keep' | 'limit' | 'accounts' | 'expiresOthers' | 'parityPercent' | 'verifySeconds'
+>;
+
+interface Performance extends Work {
+  readonly abort: AbortController;
+}
+
+/** A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour. */
+function isDue({ everySeconds, lastGood, lastRunSeconds = lastGood?.at, lastFailure, damage }: Backup, nowSeconds: number): boolean {
+  if (everySeconds === undefined) return false;
+  // A retry would not find the files that the pool cannot read.
+  const needsRetry = lastFailure === undefined ? damage?.newest === true : lastFailure.code !== INCOMPLETE;
+  return lastRunSeconds === undefined || needsRetry || Math.floor(nowSeconds / everySeconds) !== Math.floor(lastRunSeconds / everySeconds);
+}
+
+export class BackupService implements CopiesReporter {
+  readonly site: Site;
+  readonly definitions: Definitions;
+  readonly #performing = new Map<Performance, Promise<unknown>>();
+  /** What has each backup to itself. */
+  readonly #owners = new Map<string, { readonly work: Performance; readonly ended: Promise<unknown> }>();
+  readonly #scheduled = new Set<string>();
+  readonly #retries = new Map<string, { readonly pauseMs: number; readonly atMs: number }>();
+  readonly #adding = new Mutex();
+  #stopPolling: Cancel | undefined;
+  #isStopped = false;
+
+  constructor(options: SiteOptions) {
+    this.site = new Site(options);
+    this.definitions = new Definitions(options.pool.index, options.pool.secrets);
+  }
+
+  /** Starts the schedules. Commands work without it. */
+  start(): void {
+    if (this.#isStopped) this.site.mirrors.resume();
+    this.#isStopped = false;
+    this.#stopPolling ??= repeatEvery(this.site.clock, POLL_MS, () => this.round());
+  }
+
+  /** Ends all transfers, and waits until they have saved their progress. The service can be started again. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#stopPolling?.();
+    this.#stopPolling = undefined;
+    const why = 'the transfer was interrupted, because the daemon is stopping or restarting';
+    for (const { abort } of this.#performing.keys()) abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
+    await Promise.all([this.site.mirrors.pause(), ...this.#performing.values()]);
+  }
+
+  /** @param connection ends the work when it aborts */
+  perform<T>(connection: AbortSignal | undefined, act: (work: Performance) => Promise<T>, gauge = new Meter(this.site.clock)): Promise<T> {
+    const abort = new AbortController();
+    const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
+    const end = (): void => abort.abort(cancelled('the command has ended'));
+    const run = async (): Promise<T> => {
+      if (this.#isStopped || connection?.aborted === true) throw cancelled('the daemon is stopping or restarting');
+      return act(work);
+    };
+    connection?.addEventListener('abort', end);
+    const result = run().finally(() => {
+      connection?.removeEventListener('abort', end);
+      this.#performing.delete(work);
+    });
+    this.#performing.set(work, result.catch(ignoreFailure));
+    return result;
+  }
+
+  /** @param interrupts ends the present owner's work, instead of waiting for it */
+  async #own<T>(name: string, work: Performance, interrupts: boolean, act: () => Promise<T>): Promise<T> {
+    const aborted = new Promise((resolve) => work.signal.addEventListener('abort', resolve));
+    for (let owner; (owner = this.#owners.get(name)) !== undefined;) {
+      work.signal.throwIfAborted();
+      if (interrupts) owner.work.abort.abort(cancelled(`the backup "${name}" is being changed or removed`));
+      work.gauge.follows = owner.work.gauge;
+      await Promise.race([owner.ended, aborted]);
+      work.gauge.follows = undefined;
+    }
+    work.signal.throwIfAborted();
+    const result = act().finally(() => this.#owners.delete(name));
+    this.#owners.set(name, { work, ended: result.catch(ignoreFailure) });
+    return result;
+  }
+
+  #report(backup: Backup): BackupReport {
+    return backupReport(backup, this.site.clock.now().seconds, this.#owners.get(backup.name)?.work.gauge.report() ?? null);
+  }
+
+  async reports(): Promise<CopiesReport> {
+    const [backups, replicas] = [await this.definitions.all(), await this.site.mirrors.all()];
+    return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(mirrorReport) };
+  }
+
+  withDestination<T>(
+    access: DestinationAccess,
+    limit: number | undefined,
+    work: Omit<DestinationOptions, 'random'>,
+    use: (target: Destination) => Promise<T>,
+  ): Promise<T> {
+    return withDestination(access, { ...work, random: this.site.random, limit }, use);
+  }
+
+  #withDestinationOf<T>({ target, limit, parityPercent }: Backup, work: Work, use: (target: Destination) => Promise<T>): Promise<T> {
+    return this.withDestination(target, limit, { ...work, parityPercent }, use);
+  }
+
+  /** Works like `withDestination`, for a restore. If the target is that of a backup of this pool, the damage that it meets goes on record. */
+  async readFrom<T extends Pick<RunResult, 'incomplete'>>(
+    access: DestinationAccess,
+    limit: number | undefined,
+    work: Work,
+    use: (target: Destination) => Promise<T>,
+  ): Promise<T> {
+    const seen = { packs: [] as string[], isIncomplete: false };
+    try {
+      const result = await this.withDestination(access, limit, work, (target) =>
+        use(target).finally(() => (seen.packs = [...(target.suspects ?? [])])),
+      );
+      seen.isIncomplete = result.incomplete !== undefined;
+      return result;
+    } catch (thrown) {
+      seen.isIncomplete = isErrno(thrown, 'EBADMSG');
+      throw thrown;
+    } finally {
+      if (seen.isIncomplete || seen.packs.length > 0) await this.#suspect(access, seen, work).catch(ignoreFailure);
+    }
+  }
+
+  async #suspect(
+    { key, address }: DestinationAccess,
+    { packs, isIncomplete }: { packs: string[]; isIncomplete: boolean },
+    work: Work,
+  ): Promise<void> {
+    const backup = (await this.definitions.all()).find(({ target }) => (target.key?.store ?? target.address) === (key?.store ?? address));
+    if (backup === undefined) return;
+    await this.definitions.update(backup.name, { suspects: [...new Set([...(backup.suspects ?? []), ...packs])].slice(0, SUSPECTS_MAX) });
+    // The restore must not wait for a run. The next one examines the suspects.
+    if (isIncomplete && !this.#owners.has(backup.name))
+      await this.perform(work.signal, (own) => this.check(backup.name, { latest: false, quick: true }, own), work.gauge);
+  }
+
+  /** Returns undefined for an empty prefix. */
+  async storeHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
+    const [{ readRepositoryHeader }, { storeOptions }] = await Promise.all([
+      import('./repository/open-repository.js'),
+      import('./repository-destination.js'),
+    ]);
+    return readRepositoryHeader(storeOptions(access, { ...work, random: this.site.random }));
+  }
+
+  /**
+   * Stores a backup once its target has answered.
+   * @param header creates the store
+   * @param replaces changes an existing backup, which keeps its base if its target and path stay
+   */
+  add(settings: Settings, header: RepositoryHeader | undefined, replaces: boolean, work: Performance): Promise<BackupReport> {
+    const { name, target, path } = settings;
+    checkBackupName(name);
+    return this.#adding.enqueue(async () => {
+      const all = await this.definitions.all();
+      const others = all.filter((each) => each.name !== name);
+      if (others.length < all.length && !replaces)
+        refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
+      if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
+      const rival = others.find((each) => targetsOverlap(each.target.address, target.address));
+      if (rival !== undefined)
+        refuse('EEXIST', `the backup "${rival.name}" already uses this address`, 'Give each backup a directory or a prefix of its own.');
+      if (header !== undefined) {
+        const [{ createRepository }, { storeOptions }] = await Promise.all([
+          import('./repository/open-repository.js'),
+          import('./repository-destination.js'),
+        ]);
+        await createRepository(storeOptions(target, { ...work, random: this.site.random }), header);
+      }
+      await this.withDestination(target, undefined, work, (opened) => opened.points());
+      return this.#own(name, work, true, async () => {
+        const old = (await this.definitions.all()).find((each) => each.name === name);
+        const isSame =
+          old?.path.join('/') === path.join('/') && (old.target.key?.store ?? old.target.address) === (target.key?.store ?? target.address);
+        const backup = {
+          ...(isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] }),
+          ...settings,
+        };
+        await this.definitions.put(backup);
+        this.#retries.delete(name);
+        return backupReport(backup, this.site.clock.now().seconds, null);
+      });
+    });
+  }
+
+  /** Ends the work on a backup, and lets `act` change it. */
+  change<T>(name: string, work: Performance, act: (backup: Backup) => Promise<T>): Promise<T> {
+    return this.#own(name, work, true, async () => act(await this.definitions.get(name)));
+  }
+
+  /** Removes a backup and its snapshots, but nothing at its target. Returns the snapshots that stay. */
+  remove(name: string, keepsSnapshots: boolean, work: Performance): Promise<string[]> {
+    return this.#own(name, work, true, async () => {
+      if (!(await this.definitions.names()).includes(name)) noSuchBackup(name);
+      // A definition that cannot be read must be removable too.
+      const own = (await this.definitions.get(name).catch(ignoreFailure))?.snapshots ?? [];
+      const left = await dropOwnSnapshots(this.site, own, keepsSnapshots ? this.site.pool.namespace.snapshots.all() : []);
+      await this.definitions.delete(name);
+      this.#retries.delete(name);
+      return left.map((snapshot) => snapshot.name);
+    });
+  }
+
+  run(name: string, force: boolean, work: Performance, isScheduled = false): Promise<RunResult> {
+    const { site, definitions } = this;
+    return this.#own(name, work, false, async () => {
+      const backup = await definitions.get(name);
+      let isOpen = false;
+      try {
+        const result = await this.#withDestinationOf(backup, work, async (target) => {
+          isOpen = true;
+          return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force, isScheduled }).run();
+        });
+        this.#retries.delete(name);
+        site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
+        return result;
+      } catch (thrown) {
+        const { code, message } = asOperatingError(thrown);
+        if (work.signal.aborted) throw asOperatingError(work.signal.reason);
+        const pauseMs = Math.min(RETRY_MS_MAX, 2 * (this.#retries.get(name)?.pauseMs ?? RETRY_MS / 2));
+        this.#retries.set(name, { pauseMs, atMs: site.clock.monotonicMs() + Math.min(pauseMs, 1000 * (backup.everySeconds ?? Infinity)) });
+        site.log('error', `a backup has failed: ${message}`, { name, code });
+        await this.#recordFailure(backup, { code, message }, isOpen, false);
+        throw thrown;
+      }
+    });
+  }
+
+  /** @param isOpen the target has answered with this backup's store */
+  async #recordFailure(
+    backup: Backup,
+    { code, message }: Pick<OperatingError, 'code' | 'message'>,
+    isOpen: boolean,
+    isCheck: boolean,
+  ): Promise<void> {
+    const at = this.site.clock.now().seconds;
+    const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
+    const isGone = !isOpen && !isUnplugged && STORE_IS_GONE.includes(code) && backup.lastState !== undefined;
+    const fields = {
+      lastFailure: { at, code, message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX) },
+      checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),
+      ...(isGone && { lastGood: undefined, damage: { at, newest: true, files: null, points: [], unrepaired_objects: 0 } }),
+    };
+    await this.definitions.update(backup.name, fields).catch(ignoreFailure);
+  }
+
+  /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
+  #verification(backup: Backup, target: Destination): Verification {
+    return new Verification(this.site, target, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
+  }
+
+  check(name: string, how: Parameters<Verification['onRequest']>[0], work: Performance): Promise<CheckResult> {
+    return this.#own(name, work, false, async () => {
+      const backup = await this.definitions.get(name);
+      let isOpen = false;
+      return this.#withDestinationOf(backup, work, async (target) => {
+        isOpen = true;
+        work.gauge.begin('checking');
+        const verification = this.#verification(backup, target);
+        const verdict = await verification.onRequest(how);
+        if (backup.checkFailed === true) await verification.update({ lastFailure: undefined, checkFailed: undefined });
+        return checkResult(backup, verdict);
+      }).catch(async (thrown: unknown) => {
+        if (!work.signal.aborted) await this.#recordFailure(backup, asOperatingError(thrown), isOpen, true);
+        throw thrown;
+      });
+    });
+  }
+
+  /** Removes points from a backup's store. The last copy and the last good one stay. */
+  forget(name: string, named: readonly string[] | 'damaged', work: Performance): Promise<Delivered> {
+    return this.#own(name, work, false, async () => {
+      const backup = await this.definitions.get(name);
+      return this.#withDestinationOf(backup, work, async (target) => {
+        if (target.forget === undefined)
+          refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
+        if (this.site.pool.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+        const verification = this.#verification(backup, target);
+        // What was missing at the last check may be back.
+        const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
+        if (named === 'damaged' && mayReturn === true)
+          refuse(
+            'EBUSY',
+            'the store refuses to serve some objects, so it is unknown whether their points are lost',
+            '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
+          );
+        const { lastState, goodState } = verification.backup;
+        const kept = (await target.points()).filter(({ state }) => state === lastState || state === goodState).map(({ point }) => point);
+        const points = named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
+        if (points.some((point) => kept.includes(point)))
+          refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
+        const result = await target.forget(points);
+        await verification.afterExpiry();
+        return result;
+      });
+    });
+  }
+
+  /** Starts the runs that are due, the longest overdue first. The status reports definitions that cannot be read. */
+  async round(): Promise<void> {
+    const { clock } = this.site;
+    const read = async (): Promise<(Backup | undefined)[]> =>
+      Promise.all((await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)));
+    const busy = new Set(this.#owners.keys());
+    const all = (await this.perform(undefined, read).catch(ignoreFailure)) ?? [];
+    const due = all.filter((backup): backup is Backup => backup !== undefined && isDue(backup, clock.now().seconds));
+    const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
+    for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
+      const mustWait = busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
+      if (mustWait || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
+      this.#scheduled.add(name);
+      void this.perform(undefined, (work) => this.run(name, false, work, true))
+        .catch(ignoreFailure)
+        .finally(() => this.#scheduled.delete(name));
+    }
+  }
+}

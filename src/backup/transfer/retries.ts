@@ -1,0 +1,29 @@
+/** Paces the attempts with which a transfer outlasts an outage of its target. */
+import type { Clock } from '../../base/async/clock.js';
+import type { OperatingError } from '../../base/errors.js';
+import { OUTAGE_MS_MAX, RETRY_PAUSE_MS_MAX, RETRY_PAUSE_MS_MIN } from '../limits.js';
+
+export interface RetryOptions {
+  readonly clock: Pick<Clock, 'sleep' | 'monotonicMs'>;
+  readonly signal?: AbortSignal | undefined;
+  /** Is told of each failure that is followed by another attempt. */
+  readonly onRetry?: ((error: OperatingError) => void) | undefined;
+}
+
+/** One series of failures. */
+export class Retries {
+  #sinceMs: number | undefined;
+  #pauseMs = RETRY_PAUSE_MS_MIN;
+
+  constructor(private readonly options: RetryOptions) {}
+
+  /** Resolves when the next attempt is due, or the signal has aborted. @throws `error` once the outage has lasted too long */
+  async after(error: OperatingError): Promise<void> {
+    const { clock, signal, onRetry } = this.options;
+    if (clock.monotonicMs() - (this.#sinceMs ??= clock.monotonicMs()) >= OUTAGE_MS_MAX) throw error;
+    onRetry?.(error);
+    for (let leftMs = this.#pauseMs; leftMs > 0 && signal?.aborted !== true; leftMs -= RETRY_PAUSE_MS_MIN)
+      await clock.sleep(RETRY_PAUSE_MS_MIN);
+    this.#pauseMs = Math.min(RETRY_PAUSE_MS_MAX, 2 * this.#pauseMs);
+  }
+}

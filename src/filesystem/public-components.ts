@@ -1,0 +1,63 @@
+/** The components of a namespace that the layers above it use. */
+import type { PathStore } from '../namespace/api/path-store.js';
+import type { MirrorStore } from '../namespace/api/mirrors.js';
+import type { Rollbacks } from '../namespace/api/rollback.js';
+import type { SnapshotStore } from '../namespace/api/snapshots.js';
+import type { Components } from './components.js';
+
+export class PublicComponents {
+  /** The durability services change rows through the store, and respect the readers' pins. */
+  readonly metadataStore: Components['metadataStore'];
+  readonly pins: Components['pins'];
+  readonly loans: Components['loans'];
+  readonly kept: Components['kept'];
+  readonly lostExtents: Components['lostExtents'];
+  readonly oldState: Components['oldState'];
+  readonly packer: Components['packer'];
+  /** Callers use it to wait until quota counting has finished; `setQuota` and `clearQuota` change quotas. */
+  readonly quotas: Components['quotas'];
+  readonly ownerQuotas: Components['ownerQuotas'];
+  /** Tells the durability services how busy the pool is. */
+  readonly activity: Components['activity'];
+  /** Used by a daemon that takes a mount over. */
+  readonly takeover: Components['takeover'];
+  readonly space: Components['space'];
+  /** The same files, addressed by bucket and key. */
+  readonly objects: Components['objects'];
+  readonly outbox: Components['outbox'];
+  /** The same files, addressed by path. */
+  readonly paths: PathStore;
+  readonly snapshots: SnapshotStore;
+  readonly mirrors: MirrorStore;
+  readonly locker: Components['locker'];
+  readonly classes: Components['classes'];
+  readonly dedup: Components['dedup'];
+  readonly rollbacks: Rollbacks;
+  /** What moves between partitions work on. */
+  readonly rangeParts: Components['rangeParts'];
+
+  constructor(components: Components) {
+    this.metadataStore = components.metadataStore;
+    this.pins = components.pins;
+    this.loans = components.loans;
+    this.kept = components.kept;
+    this.lostExtents = components.lostExtents;
+    this.oldState = components.oldState;
+    this.packer = components.packer;
+    this.quotas = components.quotas;
+    this.ownerQuotas = components.ownerQuotas;
+    this.activity = components.activity;
+    this.takeover = components.takeover;
+    this.space = components.space;
+    this.objects = components.objects;
+    this.outbox = components.outbox;
+    this.paths = components.paths;
+    this.snapshots = components.snapshots;
+    this.mirrors = components.mirrors;
+    this.locker = components.locker;
+    this.classes = components.classes;
+    this.dedup = components.dedup;
+    this.rollbacks = components.rollbacks;
+    this.rangeParts = components.rangeParts;
+  }
+}

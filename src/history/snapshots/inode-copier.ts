@@ -1,0 +1,176 @@
+/**
+ * Copies one inode of a snapshot, in steps that each fit in a transaction. The copy has a new number and change time. The caller gives it its
+ * permissions, class, lock and quota.
+ */
+import type { Time } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Range } from '../../index/api/index-store.js';
+import { keyAfter } from '../../index/kv/keys.js';
+import { FIRST_COOKIE } from '../../index/schema/dirent-row.js';
+import { changedInode, INODE_HAS_XATTRS, INODE_IMPLICIT, type InodeRow, UNCHARGED } from '../../index/schema/inode-row.js';
+import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
+import { orphanKey, packableKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
+import { encodeNumber } from '../../index/schema/work-rows.js';
+import { sameTime } from '../../namespace/api/file-clock.js';
+import { fileType, isDirectory, S_IFLNK } from '../../namespace/api/modes.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import { putExtent } from '../../namespace/content/content.js';
+import { PACK_EXTENT_BYTES_MIN } from '../../namespace/limits.js';
+import type { Packer } from '../../namespace/packing/packer.js';
+import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
+import { directory } from '../../namespace/tree/directories.js';
+import type { Xattrs } from '../../namespace/tree/xattrs.js';
+import { ACCESS_XATTRS } from '../../namespace/tree/restored-access.js';
+import type { SavedState } from './saved-state.js';
+
+/** The extended attributes of a directory that one step replaces. Each has up to 64 KiB, and so has the one that a snapshot saves. */
+const REPLACED_XATTRS = 4;
+/** A step reads this many groups of extents at most. */
+const EXTENT_READS = CHANGE_STEP_ROWS / 32;
+
+export interface CopierParts {
+  readonly packer: Pick<Packer, 'noteCopied'>;
+  readonly xattrs: Pick<Xattrs, 'changedBy'>;
+  readonly epoch: number;
+}
+
+/** Where the copying of a file continues. */
+export interface Cursor {
+  /** The copy, which is an orphan. */
+  readonly ino: Ino;
+  /** The extended attributes that are left. */
+  readonly xattrs: Range | undefined;
+  readonly offset: number;
+}
+
+export class InodeCopier {
+  constructor(
+    private readonly parts: CopierParts,
+    private readonly state: SavedState,
+  ) {}
+
+  /** Returns the row of a new inode without a name, content or extended attributes. A directory is private. */
+  emptyCopy(change: MetadataTransaction, source: InodeRow, ctime: Time): InodeRow {
+    change.count(1, 0);
+    const fresh = { allocatedBytes: 0, generation: 0, parent: 0, cookie: 0, quota: 0, changes: 0, version: 0, lockedUntilMs: 0, ctime };
+    // A restored file is new to lifecycle rules. For a directory, S3 shows the creation time as the object's time.
+    const row = { ...source, ...fresh, ino: change.newIno(), btime: isDirectory(source.mode) ? source.btime : ctime };
+    if (!isDirectory(source.mode)) return changedInode(row, { links: 0, flags: source.flags & INODE_HAS_XATTRS });
+    return changedInode(row, {
+      mode: source.mode & ~0o077,
+      links: 2,
+      size: 0,
+      nextCookie: FIRST_COOKIE,
+      flags: source.flags & INODE_IMPLICIT,
+    });
+  }
+
+  /** Copies the next part of an inode other than a directory. After the last part, `next` is undefined and the caller must link `row`. */
+  async copyStep(
+    change: MetadataTransaction,
+    source: InodeRow,
+    from: Cursor | undefined,
+    now: Time,
+  ): Promise<{ row: InodeRow; next: Cursor | undefined }> {
+    let row = from
+      ? changedInode((await change.inode(from.ino)) ?? refuse('EIO', 'the copy of a file is missing'), { writer: source.writer })
+      : this.emptyCopy(change, source, now);
+    const { ino } = row;
+    const link = fileType(source.mode) === S_IFLNK ? await this.state.get(symlinkKey(source.ino)) : undefined;
+    if (link !== undefined) change.put(symlinkKey(ino), link);
+    if (from === undefined) await this.copyObjectRows(change, source, ino);
+    const first = (source.flags & INODE_HAS_XATTRS) === 0 ? undefined : xattrRange(source.ino);
+    const xattrs = await this.#copyXattrs(change, from ? from.xattrs : first, ino);
+    let offset = from?.offset ?? (source.allocatedBytes === 0 ? source.size : 0);
+    for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++)
+      ({ row, offset } = await this.#copyExtents(change, source, row, offset));
+    // A long list of parts leaves no room for what the snapshots must save of a replaced file.
+    const isDone = xattrs === undefined && offset >= source.size && change.entryBytes < 2 * CHANGE_STEP_BYTES;
+    // The copy may replace a file, so it counts in the quotas of its owners only when it is complete.
+    change.putInode(isDone ? row : changedInode(row, { writer: change.ownerQuotas.writerOf(UNCHARGED) }));
+    if (!isDone) change.put(orphanKey(ino), encodeNumber(this.parts.epoch));
+    else if (from !== undefined) change.delete(orphanKey(ino));
+    return { row, next: isDone ? undefined : { ino, xattrs, offset } };
+  }
+
+  /** Copies the S3 checksum and the list of parts. */
+  async copyObjectRows(change: MetadataTransaction, source: InodeRow, ino: Ino): Promise<void> {
+    for (const keyOf of source.etag === '' ? [] : [objectKey, objectPartsKey]) {
+      const value = await this.state.get(keyOf(source.ino));
+      if (value !== undefined) change.put(keyOf(ino), value);
+    }
+  }
+
+  /** Returns the range that is left. */
+  async #copyXattrs(change: MetadataTransaction, range: Range | undefined, ino: Ino): Promise<Range | undefined> {
+    if (range === undefined) return undefined;
+    const rows = await this.state.scan(range);
+    for (const [at, { key, value }] of rows.entries()) {
+      change.put(xattrKey(ino, parseXattrKey(key).name), value);
+      if (at === range.limit - 1 || change.entryBytes > CHANGE_STEP_BYTES / 2) return { ...range, start: keyAfter(key) };
+    }
+    return undefined;
+  }
+
+  async #copyExtents(
+    change: MetadataTransaction,
+    source: InodeRow,
+    row: InodeRow,
+    start: number,
+  ): Promise<{ row: InodeRow; offset: number }> {
+    const { extents, end } = await this.state.extents(source, { start, end: source.size });
+    let [bytes, packableBytes] = [0, 0];
+    for (const extent of extents) {
+      putExtent(change, row, extent);
+      bytes += extent.bytes;
+      if (extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN) packableBytes += extent.bytes;
+    }
+    change.count(0, bytes);
+    if (packableBytes > 0) {
+      change.put(packableKey(row.ino), encodeNumber(0));
+      change.onCommit(() => this.parts.packer.noteCopied(row.ino, packableBytes));
+    }
+    return { row: changedInode(row, { allocatedBytes: row.allocatedBytes + bytes }), offset: end };
+  }
+
+  /**
+   * Replaces some extended attributes of an existing inode, except those that grant access.
+   * @param from the name at which this step begins
+   * @returns the name at which the next one begins, or undefined after the last
+   */
+  async copyDirectoryAttributes(
+    change: MetadataTransaction,
+    source: InodeRow,
+    ino: Ino,
+    from: string,
+    ctime: Time,
+  ): Promise<string | undefined> {
+    const row = await change.inode(ino);
+    if (row === undefined || row.links === 0) refuse('ENOENT', `inode ${ino} does not exist any more`);
+    const page = async (of: Pick<SavedState, 'scan'>, owner: InodeRow): Promise<Map<string, Buffer>> => {
+      const range = { ...xattrRange(owner.ino, REPLACED_XATTRS + 1), start: xattrKey(owner.ino, from) };
+      const rows = (owner.flags & INODE_HAS_XATTRS) === 0 ? [] : await of.scan(range);
+      return new Map(rows.map(({ key, value }) => [parseXattrKey(key).name, value]));
+    };
+    const [wanted, present] = [await page(this.state, source), await page({ scan: async (range) => change.scan(range) }, row)];
+    const names = [...new Set([...wanted.keys(), ...present.keys()])].sort();
+    for (const name of names.slice(0, REPLACED_XATTRS)) {
+      if (ACCESS_XATTRS.includes(name)) continue;
+      const value = wanted.get(name);
+      if (value === undefined) change.delete(xattrKey(ino, name));
+      else if (present.get(name)?.equals(value) !== true) change.put(xattrKey(ino, name), value);
+    }
+    this.parts.xattrs.changedBy(change, ino);
+    const hasAny = (await change.scan(xattrRange(ino, 1))).length > 0;
+    const flags = hasAny ? row.flags | INODE_HAS_XATTRS : row.flags & ~INODE_HAS_XATTRS;
+    change.putInode(changedInode(row, { flags, ctime }));
+    return names[REPLACED_XATTRS];
+  }
+
+  /** Sets the times of a directory, after its entries were restored. */
+  async copyTimes(change: MetadataTransaction, { atime, mtime }: InodeRow, ino: Ino, ctime: Time): Promise<void> {
+    const row = await directory(change, ino);
+    if (!sameTime(row.atime, atime) || !sameTime(row.mtime, mtime)) change.putInode(changedInode(row, { atime, mtime, ctime }));
+  }
+}

@@ -1,0 +1,26 @@
+/**
+ * Keeps the connections to a source. They all read into one large buffer, out of which Node's HTTP parser copies at once. By default each
+ * read allocates 64 KiB, which costs more than the rest of a download.
+ */
+import { Buffer } from 'node:buffer';
+import { Agent as HttpAgent } from 'node:http';
+import { Agent as HttpsAgent } from 'node:https';
+import type { Socket } from 'node:net';
+import { assert } from '../base/assert.js';
+import { READ_BYTES } from './limits.js';
+
+const shared = Buffer.allocUnsafeSlow(READ_BYTES);
+
+export function checkCopied(piece: Buffer): void {
+  assert(piece.buffer !== shared.buffer, "Node's HTTP parser copies a body");
+}
+
+export function createAgent(protocol: string, ca: string | undefined): HttpAgent {
+  // Node calls it with the socket as `this`, and emits no data itself.
+  function callback(this: Socket, bytes: number): boolean {
+    this.emit('data', shared.subarray(0, bytes));
+    return true;
+  }
+  const options = { keepAlive: true, onread: { buffer: shared, callback } };
+  return protocol === 'https:' ? new HttpsAgent({ ...options, ca }) : new HttpAgent(options);
+}

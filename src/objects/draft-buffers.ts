@@ -1,0 +1,76 @@
+/**
+ * The buffers in which uploads collect their next blob. With many uploads at once the buffers get smaller, so the memory stays bounded and
+ * no upload has to wait for a slow client of another.
+ */
+import type { Clock } from '../base/async/clock.js';
+import { BufferPool, type BufferMemory } from '../base/data/buffers.js';
+import { OwnCounts, type Counts } from '../base/data/counts.js';
+import { refuse } from '../base/errors.js';
+import { must } from '../base/assert.js';
+import { DRAFT_BLOBS_IN_MEMORY, DRAFTS_MAX } from '../namespace/limits.js';
+
+/** Each size is this fraction of a full blob. */
+const FRACTIONS = [8, 4, 2, 1];
+/** Each pool keeps free buffers for this many full blobs. */
+const BLOBS_KEPT = 2;
+/** The pool of full blobs keeps more, because a few uploads often end together, and new pages cost as much as hashing them. */
+const FULL_BUFFERS_KEPT = 4;
+
+export class DraftBuffers {
+  /** In ascending order of size. */
+  readonly #pools: readonly BufferPool[];
+  readonly #bytesMax: number;
+
+  /** The worker processes of a server give `taken` and `users` that they share, and memory that the daemon can read. */
+  constructor(
+    blobBytesMax: number,
+    clock: Clock,
+    private readonly taken: Counts = new OwnCounts(),
+    private readonly users: Counts = new OwnCounts(),
+    memory?: BufferMemory,
+  ) {
+    const resting = { keepMax: 0, clock };
+    this.#pools = FRACTIONS.map(
+      (fraction) =>
+        new BufferPool(Math.ceil(blobBytesMax / fraction), {
+          keepMax: Math.max(FULL_BUFFERS_KEPT, BLOBS_KEPT * fraction),
+          resting,
+          memory,
+        }),
+    );
+    this.#bytesMax = DRAFT_BLOBS_IN_MEMORY * blobBytesMax;
+  }
+
+  /** True if an upload may fill its next buffer while the last one is being stored. */
+  get plenty(): boolean {
+    return this.taken.get('') <= this.#bytesMax / 3;
+  }
+
+  /** Counts an upload that will take buffers. @throws OperatingError EAGAIN */
+  join(): void {
+    if (this.users.get('') >= DRAFTS_MAX) refuse('EAGAIN', `${DRAFTS_MAX} large uploads are in progress`);
+    this.users.add('', 1);
+  }
+
+  leave(): void {
+    this.users.add('', -1);
+  }
+
+  /** Returns a buffer for `wanted` bytes, or a smaller one if memory is short. */
+  take(wanted: number): Buffer {
+    const allowed = Math.min(this.#bytesMax / this.users.get(''), this.#bytesMax - this.taken.get(''));
+    const possible = this.#pools.filter(({ bytes }, at) => at === 0 || bytes <= allowed);
+    const pool = must(possible.find(({ bytes }) => bytes >= wanted) ?? possible.at(-1), 'the smallest is always possible');
+    this.taken.add('', pool.bytes);
+    return pool.take();
+  }
+
+  give(buffer: Buffer): void {
+    this.taken.add('', -buffer.length);
+    this.#pools.find(({ bytes }) => bytes === buffer.length)?.give(buffer);
+  }
+
+  close(): void {
+    for (const pool of this.#pools) pool.close();
+  }
+}

@@ -1,0 +1,373 @@
+/**
+ * The jobs that back up and export the index of an open pool. A backup is written when the newest one is old enough, on request, before a
+ * repair or an import, and after data has moved (index-backup-renewal.ts). Both jobs read a view of the index at one log position, so commits
+ * continue while they run. The backup job's kind is `snapshot`.
+ */
+import { open, readdir, rm, stat } from 'node:fs/promises';
+import { basename, dirname, isAbsolute, join } from 'node:path';
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { formatCode } from '../../base/values/code.js';
+import type { Disk } from '../../disk/device/disk.js';
+import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
+import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
+import { aboutBackup, backupCopies } from '../../durability/recover/index-backup-order.js';
+import {
+  backupDate,
+  backupName,
+  BackupWriter,
+  expireBackups,
+  listBackups,
+  readBackup,
+  removeBackups,
+} from '../../durability/recover/index-backups.js';
+import { undecidedEpoch } from '../../durability/space/older-index.js';
+import type { ExportAbout } from '../../index/export-format.js';
+import { exportRows } from '../../index/export.js';
+import type { IndexStore, IndexView } from '../../index/api/index-store.js';
+import type { KeptBlobs } from '../../namespace/content/kept-blobs.js';
+import { renameDurably } from '../../config/folders.js';
+import type { JobRunner } from './jobs.js';
+import type { Settings } from '../../config/settings.js';
+import { BACKUP_POLL_MS } from '../limits.js';
+
+export interface BackupJobsOptions {
+  readonly index: IndexStore;
+  readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
+  readonly diskSet: DiskSet;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Encrypts the backups and exports of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
+  readonly settings: () => Pick<Settings, 'snapshotIntervalMs' | 'snapshotKeep'>;
+}
+
+/** The result of a backup job. */
+export interface BackupResult {
+  readonly name: string;
+  readonly position: number;
+  readonly rows: number;
+  readonly bytes: number;
+  /** The directories of the disks that hold a copy. */
+  readonly disks: readonly string[];
+}
+
+export interface ExportResult {
+  readonly path: string;
+  readonly position: number;
+  readonly rows: number;
+  readonly bytes: number;
+}
+
+/** Returns the header of an export of this view. */
+export function aboutView(view: IndexView, { membership }: DiskSet, clock: Pick<Clock, 'now'>): ExportAbout {
+  const { poolId, poolName } = membership;
+  const created = new Date(clock.now().seconds * 1000).toISOString();
+  return { poolId, poolName, code: formatCode(membership), position: view.position, epoch: view.epoch, created };
+}
+
+export class BackupJobs {
+  /** The stamp (kept-blobs.ts) of the newest backup of this daemon that got all its copies, or 0. */
+  completeStamp = 0;
+  readonly #options: BackupJobsOptions;
+  readonly #writer = new BackupWriter();
+  /** The last backup of `renew`, and when the first one that it has replaced was written. */
+  #renewed: { readonly name: string; readonly sinceMs: number } | undefined;
+  /** Why the last backup failed, or lacks a copy. */
+  #refusal: OperatingError | undefined;
+  #timer: Cancel | undefined;
+  #stopped = false;
+  /** The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another listing. */
+  #listed: { readonly disk?: Disk; readonly seconds: number } = { seconds: -Infinity };
+
+  constructor(options: BackupJobsOptions) {
+    this.#options = options;
+  }
+
+  get cipher(): MessageCipher | undefined {
+    return this.#options.cipher;
+  }
+
+  get kinds(): readonly JobKind[] {
+    return [
+      { kind: 'snapshot', priority: undefined, readsOnly: true, run: (context) => this.take(context) },
+      {
+        kind: 'export',
+        priority: undefined,
+        readsOnly: true,
+        check: (options, running) => {
+          const path = exportPath(options);
+          if (running !== undefined && exportPath(running) !== path)
+            throw new OperatingError('EBUSY', 'an export to another file is already running', { hint: 'Try again when it has ended.' });
+        },
+        run: (context) => this.#export(context),
+      },
+    ];
+  }
+
+  /** Starts the periodic backups. */
+  start(jobs: JobRunner): void {
+    if (this.#stopped) return;
+    this.#timer = repeatEvery(this.#options.clock, BACKUP_POLL_MS, () => this.#backUpIfDue(jobs));
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#timer?.();
+  }
+
+  async #backUpIfDue(jobs: JobRunner): Promise<void> {
+    const { clock, log, settings } = this.#options;
+    try {
+      const [now, disks] = [clock.now().seconds, this.#candidates()];
+      const isRecent = (): boolean => (now - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
+      if (isRecent() && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return;
+      this.#listed = { seconds: -Infinity };
+      for (const disk of disks)
+        for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now)))
+          if (seconds > this.#listed.seconds) this.#listed = { disk, seconds };
+      if (this.#stopped || isRecent()) return;
+      await jobs.start('snapshot');
+    } catch (error) {
+      log('warn', `the periodic index backup could not be started: ${asOperatingError(error).message}`);
+    }
+  }
+
+  /** Returns the active, writable data disks. Non-voters come first, so that a backup survives the loss of all voters. */
+  #candidates(): Disk[] {
+    const there = this.#options.diskSet
+      .members()
+      .filter((each) => takesWrites(each) && each.member.role === 'data' && each.member.state === 'active');
+    return there.sort((a, b) => Number(a.member.voter) - Number(b.member.voter)).flatMap(({ disk }) => disk ?? []);
+  }
+
+  /** The number of copies that a backup can have now. */
+  #copiesWanted(): number {
+    return Math.min(this.#options.diskSet.membership.m + 1, this.#candidates().length);
+  }
+
+  /** Whether the newest backup has fewer copies on the active disks, or on those without a vote, than a new one would get. */
+  async lacksCopies(): Promise<boolean> {
+    const { diskSet, clock } = this.#options;
+    const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
+    const copies = await backupCopies(disks, clock.now().seconds, this.cipher);
+    const [newest] = copies;
+    const active = this.#candidates();
+    const others = active.filter((disk) => diskSet.members().some((each) => each.disk === disk && !each.member.voter));
+    const lacks = (some: readonly Disk[]): boolean =>
+      copies.filter(({ name, disk }) => name === newest?.name && some.includes(disk)).length < Math.min(some.length, this.#copiesWanted());
+    return newest !== undefined && (lacks(active) || lacks(others));
+  }
+
+  /**
+   * Writes a backup now.
+   * @throws OperatingError if no disk could store it
+   */
+  async take(context?: JobContext): Promise<BackupResult> {
+    const result = await this.#write(new Counted(context, this.#options.clock), false);
+    await this.#expire(this.#options.settings().snapshotKeep, result.name);
+    return result;
+  }
+
+  /**
+   * Writes a complete backup outside the schedule. It replaces the previous one of its kind until the schedule's interval has passed, so that
+   * these backups do not push out the daily ones.
+   * @param checkRunning throws to end the work
+   * @throws OperatingError
+   */
+  async renew(checkRunning: () => void): Promise<void> {
+    const { clock, settings } = this.#options;
+    const before = this.completeStamp;
+    const write = (): Promise<BackupResult> => this.#write(new Counted(undefined, clock, checkRunning), true);
+    let result = await write().catch(ignoreFailure);
+    checkRunning();
+    if (result === undefined || this.completeStamp === before) {
+      if (this.#refusal?.code !== 'ENOSPC') throw this.#incomplete();
+      // The oldest backups are worth less than a pool that can free its space.
+      await this.#expire(result === undefined ? 1 : 2, result?.name);
+      result = await write().catch(ignoreFailure);
+      if (result === undefined || this.completeStamp === before) throw this.#incomplete();
+    }
+    const { name } = result;
+    const previous = this.#renewed;
+    const replaces = previous !== undefined && clock.monotonicMs() - previous.sinceMs < settings().snapshotIntervalMs;
+    this.#renewed = { name, sinceMs: replaces ? previous.sinceMs : clock.monotonicMs() };
+    await this.#expire(settings().snapshotKeep, name, replaces && previous.name !== name ? previous.name : undefined);
+  }
+
+  #incomplete(): OperatingError {
+    return this.#refusal ?? new OperatingError('EIO', 'too few disks can store an index backup');
+  }
+
+  async #write(counted: Counted, urgent: boolean): Promise<BackupResult> {
+    const { index, kept, diskSet, clock, log } = this.#options;
+    const { view, stamp } = await kept.viewForBackup();
+    this.#refusal = undefined;
+    try {
+      const about = aboutView(view, diskSet, clock);
+      const name = backupName(clock.now().seconds, view.position);
+      // A backup must not contain changes that a power cut could undo.
+      await index.durable(view.position);
+      const disks = await this.#writer.write({
+        disks: this.#candidates(),
+        copies: diskSet.membership.m + 1,
+        name,
+        urgent,
+        pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)),
+        onFailure: (disk, error) => {
+          this.#refusal = error;
+          log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
+        },
+      });
+      if (disks.length <= diskSet.membership.m)
+        log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
+      if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);
+      log('info', 'wrote an index backup', { name, rows: counted.rows, bytes: counted.bytes });
+      return { name, position: view.position, rows: counted.rows, bytes: counted.bytes, disks: disks.map(({ directory }) => directory) };
+    } catch (error) {
+      if (error instanceof OperatingError) this.#refusal ??= error;
+      throw error;
+    } finally {
+      view.close();
+    }
+  }
+
+  /** Replaces the copy of a backup on one disk by that of another disk. @throws OperatingError */
+  async copy(name: string, from: Disk, to: Disk): Promise<void> {
+    const onFailure = (_: Disk, error: OperatingError): void => {
+      this.#options.log('warn', `index backup ${name} could not be copied: ${error.message}`, { disk: to.directory });
+    };
+    await this.#writer.write({ disks: [to], copies: 1, name, pieces: readBackup(from, name), onFailure });
+  }
+
+  /**
+   * @param written stays even if the clock was set back
+   * @param replaced goes in any case
+   */
+  async #expire(keep: number, written: string | undefined, replaced?: string): Promise<void> {
+    const { index, clock } = this.#options;
+    const undecided = await undecidedEpoch(index);
+    for (const disk of this.#candidates())
+      try {
+        const now = clock.now().seconds;
+        if ((await listBackups(disk, now)).some(({ name }) => name === replaced)) await removeBackups(disk, [replaced ?? '']);
+        // A backup from before a recovery may be newer than the restored index (I14).
+        const isSpared = async (name: string): Promise<boolean> =>
+          name === written || (undecided > 0 && ((await aboutBackup(disk, name, this.cipher))?.epoch ?? 0) <= undecided);
+        await expireBackups(disk, keep, now, isSpared);
+      } catch (error) {
+        this.#options.log('warn', `old index backups could not be deleted: ${asOperatingError(error).message}`, { disk: disk.directory });
+      }
+  }
+
+  async #export(context: JobContext): Promise<ExportResult> {
+    const { index, diskSet, clock } = this.#options;
+    const path = exportPath(context.options);
+    await checkReplaceable(path);
+    const view = index.view();
+    try {
+      const about = aboutView(view, diskSet, clock);
+      await index.durable(view.position);
+      const counted = new Counted(context, clock);
+      await writeFileDurably(path, counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)));
+      return { path, position: view.position, rows: counted.rows, bytes: counted.bytes };
+    } finally {
+      view.close();
+    }
+  }
+}
+
+function exportPath({ path }: JobOptions): string {
+  if (typeof path === 'string' && isAbsolute(path)) return path;
+  throw new OperatingError('EINVAL', 'an export needs the absolute path of a file');
+}
+
+/**
+ * An export replaces the file at its path, so the path must not name a device or a directory.
+ * @throws OperatingError EINVAL
+ */
+async function checkReplaceable(path: string): Promise<void> {
+  const found = await stat(path).catch(ignoreFailure);
+  if (found !== undefined && !found.isFile())
+    throw new OperatingError('EINVAL', `${path} is not a regular file: give a file name, or "-" for standard output`, { path });
+}
+
+/** Counts the rows and bytes of an export, and yields to the event loop between pages. */
+class Counted {
+  rows = 0;
+  bytes = 0;
+  readonly #context: JobContext | undefined;
+  readonly #clock: Pick<Clock, 'yield'>;
+
+  constructor(
+    context: JobContext | undefined,
+    clock: Pick<Clock, 'yield'>,
+    private readonly checkRunning?: () => void,
+  ) {
+    this.#context = context;
+    this.#clock = clock;
+  }
+
+  async pause(rows: number): Promise<void> {
+    this.rows = rows;
+    this.checkRunning?.();
+    if (this.#context !== undefined) {
+      this.#context.progress.doneItems = rows;
+      this.#context.progress.message = 'rows of the index';
+      await this.#context.checkpoint();
+    }
+    await this.#clock.yield();
+  }
+
+  async *pieces(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
+    for await (const piece of pieces) {
+      this.bytes += piece.length;
+      yield piece;
+    }
+  }
+}
+
+/** Removes the temporary files that killed processes left for this path. */
+async function removeLeftovers(path: string): Promise<void> {
+  const folder = dirname(path);
+  const begun = `${basename(path)}.`;
+  // A directory that cannot be listed may still be writable.
+  for (const name of await readdir(folder).catch(orElse<string[]>([]))) {
+    const pid = name.startsWith(begun) ? /^([1-9]\d{0,9})\.new$/.exec(name.slice(begun.length))?.[1] : undefined;
+    if (pid !== undefined && !lives(Number(pid))) await rm(join(folder, name), { force: true });
+  }
+}
+
+function lives(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    // It may be another user's.
+    return asOperatingError(error).code !== 'ESRCH';
+  }
+}
+
+/** Writes a file atomically and durably. Only its owner can read it, because it contains file names and small files. */
+export async function writeFileDurably(path: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
+  await removeLeftovers(path);
+  const temporary = `${path}.${process.pid}.new`;
+  try {
+    // The name is predictable. In a shared directory, another user may have put a symbolic link or a readable file there.
+    await rm(temporary, { force: true });
+    const file = await open(temporary, 'wx', 0o600);
+    try {
+      for await (const piece of pieces) await file.writeFile(piece);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    await renameDurably(temporary, path);
+  } catch (error) {
+    await rm(temporary, { force: true });
+    // A job that is cancelled has not failed.
+    throw error instanceof JobEnded ? error : asOperatingError(error, { path });
+  }
+}

@@ -1,0 +1,149 @@
+/**
+ * Writes the index backups that moves of data call for, and then releases the blobs that were kept for the previous one (I14, kept-blobs.ts).
+ * In a cluster the log's checkpoint must be renewed too, because a recovery may start from either.
+ *
+ * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a conversion, while a
+ * disk is missing or leaving, and when their space is needed.
+ */
+import type { Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
+import { Repeater } from '../../base/async/repeater.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import type { Membership } from '../../disk/identity/membership.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
+import type { ExternalLog } from '../../quorum/api/quorum-log.js';
+import {
+  KEPT_BLOBS_MS,
+  KEPT_FREE_SHARE,
+  RENEWAL_PAUSE_FACTOR,
+  RENEWAL_PAUSE_MS,
+  RENEWAL_POLL_MS,
+  KEPT_BLOBS_PLACED_MS,
+} from '../limits.js';
+import { indexGroup } from '../members/index-protection.js';
+import type { BackupJobs } from './index-backup-job.js';
+
+export interface RenewalOptions {
+  readonly namespace: Pick<PoolNamespace, 'kept' | 'space'>;
+  readonly backups: Pick<BackupJobs, 'completeStamp' | 'renew' | 'lacksCopies'>;
+  readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
+  readonly index: Pick<IndexStore, 'get'>;
+  readonly diskSet: DiskSet;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly onReleased: () => void;
+}
+
+export class IndexBackupRenewal {
+  /** Why the last attempt failed, while blobs are still kept. */
+  failure: OperatingError | undefined;
+  readonly #options: RenewalOptions;
+  readonly #repeater: Repeater;
+  readonly #lock = new Mutex();
+  /** When the kept blobs have waited long enough. Those of an earlier daemon have. */
+  #dueMs: number | undefined = -Infinity;
+  #notBeforeMs = -Infinity;
+  #releasedStamp = 0;
+  /** The membership for which the copies of the newest backup were counted. */
+  #counted: Membership | undefined;
+
+  constructor(options: RenewalOptions) {
+    const { clock, log } = options;
+    this.#options = options;
+    const round = (): Promise<void> => this.#lock.enqueue(() => this.#round());
+    this.#repeater = new Repeater({ clock, log, what: 'the renewal of the index backup', intervalMs: RENEWAL_POLL_MS, round });
+  }
+
+  start(): void {
+    this.#repeater.start();
+  }
+
+  async stop(): Promise<void> {
+    await this.#repeater.stop();
+    await this.#lock.idle();
+  }
+
+  /** Asks for a release soon. */
+  hurry(): void {
+    this.#dueMs = -Infinity;
+  }
+
+  /** Releases all kept blobs at once, unless that has just failed. Resolves with true if there were any, and they are released. */
+  releaseNow(): Promise<boolean> {
+    const { namespace, clock } = this.#options;
+    return this.#lock.enqueue(async () => {
+      if (this.failure !== undefined && clock.monotonicMs() < this.#notBeforeMs) return false;
+      return (await namespace.kept.any()) && this.#attempt(true);
+    });
+  }
+
+  /** Gives the newest backup the copies that the present voters call for. Resolves with the error if that fails; it is then tried again. */
+  coverNow(): Promise<OperatingError | undefined> {
+    return this.#lock.enqueue(async () => ((await this.#cover()) ? undefined : this.failure));
+  }
+
+  async #cover(): Promise<boolean> {
+    return !(await this.#options.backups.lacksCopies()) || this.#attempt(true);
+  }
+
+  async #round(): Promise<void> {
+    const { namespace, backups, diskSet, clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const { membership } = diskSet;
+    // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
+    if (membership !== this.#counted && nowMs >= this.#notBeforeMs && (await this.#cover())) this.#counted = membership;
+    if (!(await namespace.kept.any())) {
+      this.#dueMs = this.failure = undefined;
+      this.#releasedStamp = backups.completeStamp;
+      return;
+    }
+    // A backup goes to disks without a vote, which should stay asleep if the operator has placed the index.
+    const keptMs = (await indexGroup(this.#options.index)) === '' ? KEPT_BLOBS_MS : KEPT_BLOBS_PLACED_MS;
+    this.#dueMs ??= nowMs + keptMs;
+    const isDue = nowMs >= this.#dueMs || this.#isUrgent();
+    if (isDue && nowMs >= this.#notBeforeMs) await this.#attempt(true);
+    else if (backups.completeStamp > this.#releasedStamp && this.failure === undefined) await this.#attempt(false);
+  }
+
+  /** Heal and drain should not spend their time on kept blobs. */
+  #isUrgent(): boolean {
+    const { namespace, diskSet } = this.#options;
+    if (namespace.kept.bytes > namespace.space.freeBytesOf() * KEPT_FREE_SHARE) return true;
+    return diskSet.members().some(({ member, disk }) => member.role === 'data' && (member.state !== 'active' || disk === undefined));
+  }
+
+  /** @param renews false if another backup has been completed since the last release */
+  async #attempt(renews: boolean): Promise<boolean> {
+    const { namespace, backups, external, clock, log, onReleased } = this.#options;
+    const startMs = clock.monotonicMs();
+    const dueMs = this.#dueMs;
+    try {
+      if (renews) {
+        this.#dueMs = undefined;
+        await backups.renew(() => this.#checkRunning());
+      }
+      const stamp = backups.completeStamp;
+      await external?.renewCheckpoint();
+      await namespace.kept.release(stamp);
+      this.#releasedStamp = stamp;
+      this.failure = undefined;
+      onReleased();
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      if (this.failure === undefined && !this.#repeater.stopped) log('warn', `the index backup could not be renewed: ${error.message}`);
+      this.failure = error;
+      this.#dueMs ??= dueMs;
+    }
+    const endMs = clock.monotonicMs();
+    if (renews || this.failure !== undefined)
+      this.#notBeforeMs = endMs + Math.max(RENEWAL_PAUSE_MS, RENEWAL_PAUSE_FACTOR * (endMs - startMs));
+    return this.failure === undefined;
+  }
+
+  #checkRunning(): void {
+    if (this.#repeater.stopped) throw new OperatingError('ECANCELED', 'the pool is closing');
+  }
+}

@@ -1,0 +1,271 @@
+/** The requests that copy versions to a bucket of another S3 server. A copy has the parts of its source, and so the same ETag. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import { setMaxListeners } from 'node:events';
+import * as s3 from '@aws-sdk/client-s3';
+import type { Clock } from '../base/async/clock.js';
+import { md5Of } from '../base/crypto/md5.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
+import { parseStoreAddress } from '../disk/s3/address.js';
+import type { StoreCredentials } from '../disk/s3/credentials.js';
+import { isTransient, storeFailure } from '../disk/s3/failures.js';
+import { CONTINUE_BYTES_MIN } from '../disk/s3/limits.js';
+import { createSdkClient } from '../disk/s3/s3-client.js';
+import { UploadBody } from '../disk/s3/upload-body.js';
+import { REPLICA_HEADER } from '../frontend/s3/events/cause.js';
+import { metadataHeaders, TAG_COUNT } from '../frontend/s3/operations/metadata.js';
+import { copiedTags, objectTags } from '../frontend/s3/protocol/tags.js';
+import { type Retention, toMs } from '../namespace/api/locks.js';
+import type { ObjectInfo, ObjectReader } from '../namespace/api/object-store.js';
+import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BYTES, PARTS_MAX, RETRY_MS, SILENCE_MS } from './limits.js';
+import { Watchdog } from './sender.js';
+
+type Headers = Readonly<Record<string, string>>;
+type Next = (call: never) => Promise<never>;
+interface Command {
+  readonly middlewareStack: { add(middleware: (next: Next) => Next, options: { step: 'build' } | { step: 'deserialize' }): void };
+}
+
+const NOT_ASCII = /[\u0080-\uffff]/;
+const MODES = { governance: 'GOVERNANCE', compliance: 'COMPLIANCE' } as const;
+
+/** The SDK signs a header as UTF-8, and Node sends one byte for each character. The values are therefore converted after the signing. */
+function withHeaders<C>(command: C, headers: Headers): C {
+  const edit = (change: (all: Record<string, string>) => void) => (next: Next) => (call: never) => {
+    change((call as { request: { headers: Record<string, string> } }).request.headers);
+    return next(call);
+  };
+  const { middlewareStack } = command as Command;
+  middlewareStack.add(
+    edit((all) => Object.assign(all, headers, { [REPLICA_HEADER]: 'true' })),
+    { step: 'build' },
+  );
+  const toBytes = (all: Record<string, string>): void => {
+    for (const [name, value] of Object.entries(headers)) if (NOT_ASCII.test(value)) all[name] = Buffer.from(value).toString('latin1');
+  };
+  middlewareStack.add(edit(toBytes), { step: 'deserialize' });
+  return command;
+}
+
+/**
+ * Bytes that are no UTF-8 cannot be signed, and servers disagree on the signature of Unicode's spaces. Such a value becomes an encoded word,
+ * as Amazon S3 shows it.
+ */
+function headerText(value: string): string {
+  const bytes = Buffer.from(value, 'latin1');
+  if (isUtf8(bytes) && !/[^\S \t]|\u0085/.test(bytes.toString())) return bytes.toString();
+  return `=?${isUtf8(bytes) ? 'UTF-8' : 'ISO-8859-1'}?B?${bytes.toString('base64')}?=`;
+}
+
+/** A piece of a reader is valid only until the next one. */
+async function* copiesOf(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void, undefined> {
+  for await (const piece of pieces) yield Buffer.from(piece);
+}
+
+class StreamedBody extends UploadBody {
+  constructor(
+    private readonly pieces: AsyncGenerator<Buffer, void, undefined>,
+    private readonly watchdog: Watchdog,
+    clock: Clock,
+  ) {
+    super([], { signal: watchdog.signal, sent: watchdog.progress, received: watchdog.progress, watchQueue: () => undefined }, clock);
+  }
+
+  override _read(): void {
+    this.watchdog.progress();
+    this.pieces.next().then(
+      ({ value }) => this.push(value ?? null),
+      (error: unknown) => this.watchdog.abort(unreadable(error)),
+    );
+  }
+}
+
+/** Another attempt at this version would fail again, but other versions may succeed. */
+export class VersionFailure extends OperatingError {}
+
+function unreadable(thrown: unknown): OperatingError {
+  const error = asOperatingError(thrown);
+  return error.code === 'EIO' ? new VersionFailure('EIO', `the version cannot be read: ${error.message}`) : error;
+}
+
+export class Destination {
+  readonly #sdk: s3.S3Client;
+  readonly #bucket: string;
+  readonly #prefix: string;
+  readonly #closing = new AbortController();
+
+  constructor(
+    private readonly address: string,
+    ca: string | undefined,
+    keys: StoreCredentials | undefined,
+    private readonly clock: Clock,
+  ) {
+    const parsed = parseStoreAddress(address);
+    this.#sdk = createSdkClient(address, parsed, ca, keys);
+    this.#bucket = parsed.bucket;
+    this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#sdk.destroy();
+  }
+
+  async isVersioned(): Promise<boolean> {
+    const { Status } = await this.#call((options) => this.#sdk.send(new s3.GetBucketVersioningCommand({ Bucket: this.#bucket }), options));
+    return Status === 'Enabled';
+  }
+
+  /** Returns the id of the delete marker, like `put`. */
+  async markDeleted(key: string): Promise<string> {
+    const command = withHeaders(new s3.DeleteObjectCommand(this.#place(key)), {});
+    return idOf(await this.#call((options) => this.#sdk.send(command, options)));
+  }
+
+  /** Returns the id of the copy, which is empty at a server that keeps no versions. */
+  async put(reader: ObjectReader, storageClass: string | undefined): Promise<string> {
+    const { info } = reader;
+    const [place, headers] = [this.#place(info.key), this.#headersOf(info, storageClass)];
+    const sizes = await partSizes(reader);
+    if (sizes === undefined) {
+      const md5 = /^[\da-f]{32}$/.test(info.etag) ? Buffer.from(info.etag, 'hex').toString('base64') : undefined;
+      const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.PutObjectCommandOutput> =>
+        this.#sdk.send(withHeaders(new s3.PutObjectCommand({ ...place, ...content }), { ...headers, ...more }), options);
+      return idOf(await this.#upload(reader, { start: 0, end: info.size, md5 }, put));
+    }
+    const create = withHeaders(new s3.CreateMultipartUploadCommand(place), headers);
+    const upload = { ...place, UploadId: (await this.#call((options) => this.#sdk.send(create, options))).UploadId };
+    try {
+      const complete = new s3.CompleteMultipartUploadCommand({
+        ...upload,
+        MultipartUpload: { Parts: await this.#parts(reader, upload, sizes) },
+      });
+      return idOf(await this.#call((options) => this.#sdk.send(withHeaders(complete, {}), options), COMPLETION_SILENCE_MS));
+    } catch (error) {
+      await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand(upload), options)).catch(ignoreFailure);
+      throw error;
+    }
+  }
+
+  /** Gives a copy the tags and the lock of its source. It never shortens or weakens a retention. */
+  async update({ key, metadata, lock }: ObjectInfo, id: string, hasLocks: boolean): Promise<void> {
+    const copy = { ...this.#place(key), VersionId: id || undefined };
+    const TagSet = objectTags(metadata).map(([Key, Value]) => ({ Key, Value }));
+    if (TagSet.length === 0) await this.#call((options) => this.#sdk.send(new s3.DeleteObjectTaggingCommand(copy), options));
+    else await this.#call((options) => this.#sdk.send(new s3.PutObjectTaggingCommand({ ...copy, Tagging: { TagSet } }), options));
+    if (!hasLocks) return;
+    const found = await this.#call((options) => this.#sdk.send(new s3.HeadObjectCommand(copy), options));
+    if (lock.legalHold !== (found.ObjectLockLegalHoldStatus === 'ON')) {
+      const LegalHold = { Status: lock.legalHold ? 'ON' : 'OFF' } as const;
+      await this.#call((options) => this.#sdk.send(new s3.PutObjectLegalHoldCommand({ ...copy, LegalHold }), options));
+    }
+    const wanted = this.#inForce(lock.retention);
+    const foundMs = found.ObjectLockRetainUntilDate?.getTime() ?? 0;
+    const isStrict = found.ObjectLockMode === 'COMPLIANCE' && foundMs > toMs(this.clock.now());
+    if (wanted === undefined || (wanted.untilMs <= foundMs && (isStrict || wanted.mode === 'governance'))) return;
+    const Retention = { Mode: MODES[isStrict ? 'compliance' : wanted.mode], RetainUntilDate: new Date(Math.max(wanted.untilMs, foundMs)) };
+    // Even the change from governance to compliance mode counts as a bypass.
+    const BypassGovernanceRetention = (found.ObjectLockMode === 'GOVERNANCE' && Retention.Mode === 'COMPLIANCE') || undefined;
+    const command = new s3.PutObjectRetentionCommand({ ...copy, Retention, BypassGovernanceRetention });
+    await this.#call((options) => this.#sdk.send(command, options)).catch((thrown: unknown) => {
+      if (isErrno(thrown, 'EACCES')) throw new VersionFailure('EACCES', 'the target does not allow the change of its retention');
+      throw thrown;
+    });
+  }
+
+  #place(key: string): { Bucket: string; Key: string } {
+    return { Bucket: this.#bucket, Key: this.#prefix + key };
+  }
+
+  /** The SDK and some servers keep whole seconds, so the end is rounded up. */
+  #inForce(retention: Retention | undefined): Retention | undefined {
+    const isInForce = retention !== undefined && retention.untilMs > toMs(this.clock.now());
+    return isInForce ? { ...retention, untilMs: 1000 * Math.ceil(retention.untilMs / 1000) } : undefined;
+  }
+
+  #headersOf(info: ObjectInfo, storageClass: string | undefined): Headers {
+    const retention = this.#inForce(info.lock.retention);
+    const all = {
+      ...metadataHeaders(info),
+      ...{ [TAG_COUNT]: undefined, 'x-amz-missing-meta': undefined },
+      'x-amz-tagging': copiedTags(info.metadata),
+      'x-amz-storage-class': storageClass,
+      'x-amz-object-lock-mode': retention && MODES[retention.mode],
+      'x-amz-object-lock-retain-until-date': retention && new Date(retention.untilMs).toISOString(),
+      'x-amz-object-lock-legal-hold': info.lock.legalHold ? 'ON' : undefined,
+    };
+    return Object.fromEntries(Object.entries(all).flatMap(([name, value]) => (value === undefined ? [] : [[name, headerText(value)]])));
+  }
+
+  async #parts(reader: ObjectReader, upload: s3.AbortMultipartUploadRequest, sizes: readonly number[]): Promise<s3.CompletedPart[]> {
+    const parts: s3.CompletedPart[] = [];
+    for (let [start, attempts] = [0, 1]; parts.length < sizes.length; attempts++) {
+      const [PartNumber, end] = [parts.length + 1, start + (sizes[parts.length] ?? 0)];
+      const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.UploadPartCommandOutput> =>
+        this.#sdk.send(withHeaders(new s3.UploadPartCommand({ ...upload, PartNumber, ...content }), more), options);
+      const answer = await this.#upload(reader, { start, end }, put).catch(asOperatingError);
+      if (answer instanceof OperatingError) {
+        if (attempts >= PART_ATTEMPTS_MAX || !isTransient(answer)) throw answer;
+        await this.clock.sleep(RETRY_MS * attempts);
+      } else {
+        parts.push({ PartNumber, ETag: answer.ETag });
+        [start, attempts] = [end, 0];
+      }
+    }
+    return parts;
+  }
+
+  /** Sends a range with its MD5. A large one is read twice if that is not known, and is never all in memory. */
+  async #upload<T>(
+    reader: ObjectReader,
+    { start, end, md5 }: { readonly start: number; readonly end: number; readonly md5?: string | undefined },
+    send: (content: Content, headers: Headers, options: SendOptions) => Promise<T>,
+  ): Promise<T> {
+    const { clock } = this;
+    const failRead = (thrown: unknown): Promise<never> => Promise.reject(unreadable(thrown));
+    const ContentLength = end - start;
+    if (ContentLength < CONTINUE_BYTES_MIN) {
+      const gather = async (): Promise<Buffer> => {
+        const pieces: Buffer[] = [];
+        for await (const piece of copiesOf(reader.read(start, end))) pieces.push(piece);
+        return Buffer.concat(pieces);
+      };
+      const Body = await gather().catch(failRead);
+      const ContentMD5 = await md5Of([Body], clock);
+      return this.#call((options) => send({ Body, ContentLength, ContentMD5 }, {}, options));
+    }
+    const ContentMD5 = md5 ?? (await md5Of(reader.read(start, end), clock, this.#closing.signal).catch(failRead));
+    const pieces = copiesOf(reader.read(start, end));
+    try {
+      return await this.#call((options, watchdog) =>
+        send({ Body: new StreamedBody(pieces, watchdog, clock), ContentLength, ContentMD5 }, { Expect: '100-continue' }, options),
+      );
+    } finally {
+      await pieces.return();
+    }
+  }
+
+  #call<T>(send: (options: SendOptions, watchdog: Watchdog) => Promise<T>, limitMs = SILENCE_MS): Promise<T> {
+    const watchdog = new Watchdog(this.clock, limitMs, this.#closing.signal);
+    const sent = send({ abortSignal: watchdog.signal }, watchdog);
+    return watchdog.guard(sent.catch((thrown: unknown) => Promise.reject(storeFailure(thrown, this.address))));
+  }
+}
+
+type Content = Pick<s3.PutObjectCommandInput, 'Body' | 'ContentLength' | 'ContentMD5'>;
+
+interface SendOptions {
+  readonly abortSignal: AbortSignal;
+}
+
+const idOf = ({ VersionId = '' }: { readonly VersionId?: string | undefined }): string => (VersionId === 'null' ? '' : VersionId);
+
+/** Returns undefined if one request carries the version. */
+async function partSizes(reader: ObjectReader): Promise<number[] | undefined> {
+  const { size, etag } = reader.info;
+  const parts = await reader.parts();
+  if (parts.length > 0) return parts.map((part) => part.size);
+  const partBytes = Math.max(PART_BYTES, Math.ceil(size / PARTS_MAX));
+  if (size <= partBytes || !etag.includes('-')) return undefined;
+  return Array.from({ length: Math.ceil(size / partBytes) }, (_, at) => Math.min(partBytes, size - at * partBytes));
+}
