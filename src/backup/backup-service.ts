@@ -4,7 +4,7 @@
  */
 import type { Cancel } from '../base/async/clock.js';
 import { Mutex } from '../base/async/mutex.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../base/errors.js';
 import { isDirectoryAddress } from '../disk/object/directory-address.js';
 import { SUSPECTS_MAX } from './limits.js';

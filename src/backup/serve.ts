@@ -3,7 +3,7 @@
  * protocol. A confined session trusts nothing that the source says: it only adds states below its directory, and reads them.
  */
 import { Buffer } from 'node:buffer';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import type { Uuid } from '../base/data/ids.js';
 import { asOperatingError, ignoreFailure, refuse } from '../base/errors.js';
 import { plural } from '../base/plural.js';

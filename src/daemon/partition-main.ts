@@ -9,7 +9,7 @@ import * as v from 'valibot';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
 import { learnDescriptorLimit } from '../base/async/descriptors.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { onAnyBug } from '../base/bugs.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';

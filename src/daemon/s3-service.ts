@@ -4,7 +4,7 @@
  */
 import { availableParallelism } from 'node:os';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import type { OperatingError } from '../base/errors.js';
 import { readDefinition } from '../config/pool-definition.js';
 import { formatListen, type S3Settings } from '../config/s3-settings.js';

@@ -1,7 +1,7 @@
 /** The entry point of a node's transfer worker (frontend/s3/direct/README.md). Its argument is the name of the cluster. */
 import { Socket } from 'node:net';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import type { NodeCalls } from '../cluster/routing/transfer-workers.js';

@@ -8,7 +8,7 @@
 import type { Cancel, Clock } from '../base/async/clock.js';
 import { must } from '../base/assert.js';
 import { Mutex } from '../base/async/mutex.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { allSettled, asOperatingError, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { DiskNumber, Uuid } from '../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../base/limits.js';

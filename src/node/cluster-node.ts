@@ -14,7 +14,7 @@ import { ControlServer } from '../admin/socket/control-server.js';
 import { stayReachable } from '../admin/socket/reachable.js';
 import { must } from '../base/assert.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import { Repeater, repeatEvery } from '../base/async/repeater.js';
+import { Repeater, repeatEvery } from '../base/async/repeat-every.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';

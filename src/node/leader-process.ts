@@ -3,7 +3,7 @@ import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process'
 import { closeSync } from 'node:fs';
 import * as v from 'valibot';
 import { systemClock } from '../base/async/clock.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, type OperatingError } from '../base/errors.js';
 import { errorFrom } from '../process/error-message.js';

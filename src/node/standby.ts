@@ -1,6 +1,6 @@
 /** Keeps one daemon process waiting with its code loaded. Loading takes most of a start, and would otherwise delay every failover. */
 import { systemClock, type Cancel } from '../base/async/clock.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { ignoreFailure } from '../base/errors.js';
 import { LeaderProcess, type LeaderProcessOptions } from './leader-process.js';
 

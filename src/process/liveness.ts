@@ -7,7 +7,7 @@
  *                            └──no answer: it stays here, no ping is sent, and no second probe is started
  */
 import type { Cancel, Clock } from '../base/async/clock.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { ignoreFailure } from '../base/errors.js';
 import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from './limits.js';
 import type { ServiceManager } from './service-manager.js';

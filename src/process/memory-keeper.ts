@@ -5,7 +5,7 @@
  */
 import type { Cancel, Clock } from '../base/async/clock.js';
 import { isDescriptorShortage } from '../base/async/descriptors.js';
-import { repeatEvery } from '../base/async/repeater.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { MiB } from '../base/limits.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { MEMORY_CHECK_INTERVAL_MS, MEMORY_GARBAGE_BYTES_MAX } from './limits.js';

@@ -3,7 +3,7 @@
  * daemon, and the store's open trouble tells that daemon that the crash is reported already.
  */
 import { systemClock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { reachDaemon } from '../socket/control-client.js';

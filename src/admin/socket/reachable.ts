@@ -3,7 +3,7 @@
  * again.
  */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { ControlServer } from './control-server.js';

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';

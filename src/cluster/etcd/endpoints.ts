@@ -4,7 +4,7 @@
  */
 import { assert } from '../../base/assert.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { orElse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';

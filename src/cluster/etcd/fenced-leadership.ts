@@ -1,6 +1,6 @@
 /** A leadership whose every transaction requires that the leader's key is still the one that its node created (I9). */
 import type { Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
 import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';

@@ -10,7 +10,7 @@
 import { Background } from '../../base/async/background.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { undecidedEpoch } from '../../durability/space/older-index.js';

@@ -1,7 +1,7 @@
 /** The `QuorumLog` of a partition's leader. Its only voter is the witness in etcd, which stands for etcd's own majority. */
 import { must } from '../../base/assert.js';
 import type { Cancel } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';

@@ -9,7 +9,7 @@
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';

@@ -3,7 +3,7 @@
  * the last answers to its own. No write waits for another partition, so a limit can be exceeded by what the others have not reported yet.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { OwnerId } from '../../index/schema/quota-row.js';
 import type { OwnerQuotas } from '../../namespace/transactions/owner-quotas.js';

@@ -1,7 +1,7 @@
 /** Connects the parts of this folder for the leader of one partition. It knows no sockets, so the simulation runs it too. */
 import { Background } from '../../base/async/background.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';

@@ -1,6 +1,6 @@
 /** Lets a client listen to the events of all partitions of a bucket. It is disconnected whenever it may have missed one. */
 import type { Cancel } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { membersOf } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Bucket } from '../../namespace/api/object-store.js';

@@ -5,7 +5,7 @@
  */
 import { connect } from 'node:net';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../api/key-value.js';

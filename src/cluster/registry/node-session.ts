@@ -3,7 +3,7 @@
  * vanish when the node stops renewing it. A session that has ended never resumes: the node begins another.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { KeyValueStore, Lease } from '../api/key-value.js';
 import { ALIVE_PREFIX, leaderKey, ROLLBACK_KEY } from '../api/keys.js';

@@ -8,7 +8,7 @@
 import { Buffer } from 'node:buffer';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';
 import { fenceKey, notedStampKey, partitionOfKey, stampKey } from '../api/keys.js';

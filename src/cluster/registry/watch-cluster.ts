@@ -1,7 +1,7 @@
 /** Keeps a copy of the registry current. */
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, crashOnBug, type OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';

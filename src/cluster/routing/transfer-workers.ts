@@ -2,7 +2,7 @@
 import { connect, type Socket } from 'node:net';
 import type { Clock } from '../../base/async/clock.js';
 import { closeDescriptor } from '../../base/async/descriptors.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';

@@ -11,7 +11,7 @@ import { assert, must } from '../../base/assert.js';
 import { systemClock, type Cancel, type Clock } from '../../base/async/clock.js';
 import { describeProcess } from '../../base/describe-process.js';
 import { isDescriptorShortage, retryOnShortage } from '../../base/async/descriptors.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import { noTraffic, type Traffic, type Transfers } from '../../base/data/traffic.js';
 import { nativeIo, type DiskHandle, type FileHandle, type NativeIo, type Status } from '../../base/native/native-io.js';

@@ -27,7 +27,7 @@ import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, decodeLocation } from '../../storage/format/location-codec.js';
 import type { Storage } from '../../storage/api/storage.js';
-import { Repeater } from '../../base/async/repeater.js';
+import { Repeater } from '../../base/async/repeat-every.js';
 import type { Log } from '../../base/log.js';
 import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
 import { undecidedEpoch } from './older-index.js';

@@ -20,7 +20,7 @@ import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } fr
 import type { ScannedShard, SegmentUse } from '../../storage/api/storage.js';
 import { Pace, type Usage } from '../jobs/pace.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
-import { Repeater } from '../../base/async/repeater.js';
+import { Repeater } from '../../base/async/repeat-every.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { COMPACT_BYTES_MAX, COMPACT_INTERVAL_MS, COMPACT_SURVEYS_MAX, HEAL_SHARE, SMALL_SEGMENTS_MAX } from '../limits.js';

@@ -7,7 +7,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Pause } from '../../quorum/api/state-machine.js';
 import { SqliteWorkingReplica, type WorkingReplicaOptions } from './sqlite-working.js';

@@ -3,7 +3,7 @@
  * if there is one, if the tracker waits for one, or after STATUS_INTERVAL_MS. Nothing in the pool waits for this service.
  */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';

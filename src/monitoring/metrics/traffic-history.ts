@@ -1,6 +1,6 @@
 /** Samples the counters of both front ends, and keeps their recent rates for the console's charts. */
 import type { Cancel } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { Transfers } from '../../base/data/traffic.js';
 import type { OperationStats } from '../../frontend/api/mount.js';
 import type { TrafficHistory, TrafficPoint } from '../api/traffic-report.js';

@@ -15,7 +15,7 @@ import { Mutex } from '../../base/async/mutex.js';
 import { decodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey } from '../../index/schema/tables.js';
 import type { Background } from '../../base/async/background.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { Pins } from '../../base/data/pins.js';
 import type { KeptBlobs } from '../content/kept-blobs.js';
 import type { BlobWriter } from '../content/blob-writer.js';

@@ -8,7 +8,7 @@ import { ControlClient } from '../../admin/socket/control-client.js';
 import { ControlRelay } from '../../admin/socket/control-relay.js';
 import { must } from '../../base/assert.js';
 import { systemClock, type Cancel } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';

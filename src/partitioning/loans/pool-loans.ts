@@ -1,7 +1,7 @@
 /** The loans of one partition. It borrows for a move, answers the other partitions, and returns unused loans in the background. */
 import { must } from '../../base/assert.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { Repeater } from '../../base/async/repeater.js';
+import { Repeater } from '../../base/async/repeat-every.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { asOperatingError, type OperatingError, ignoreFailure } from '../../base/errors.js';
 import { usedKey } from '../../index/schema/blob-rows.js';

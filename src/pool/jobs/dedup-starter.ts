@@ -3,7 +3,7 @@
  * counts the saving again when the amount of data has changed.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { Repeater } from '../../base/async/repeater.js';
+import { Repeater } from '../../base/async/repeat-every.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { Pace } from '../../durability/jobs/pace.js';

@@ -6,7 +6,7 @@
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';

@@ -7,7 +7,7 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { Repeater } from '../../base/async/repeater.js';
+import { Repeater } from '../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { DiskSet } from '../../disk/disk-set.js';

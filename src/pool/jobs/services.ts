@@ -4,7 +4,7 @@
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';

@@ -1,7 +1,7 @@
 /** Stores a pool's snapshot schedule, and takes and deletes snapshots by it. snapshot-schedule.ts has the rules. */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { IndexStore } from '../../index/api/index-store.js';

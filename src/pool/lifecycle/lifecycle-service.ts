@@ -5,7 +5,7 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';

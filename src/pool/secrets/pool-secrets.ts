@@ -9,7 +9,7 @@
 import { Buffer } from 'node:buffer';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { Repeater } from '../../base/async/repeater.js';
+import { Repeater } from '../../base/async/repeat-every.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
 import { seal, unseal } from '../../base/crypto/sealed.js';
 import { SEALED_MARK, type Sealer, type StoredSecrets } from '../../base/crypto/stored-secrets.js';

@@ -14,7 +14,7 @@ import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
 import type { ObjectClient } from '../../disk/object/object-client.js';
 import { ObjectDirectory } from '../../disk/object/object-directory.js';
 import { ObjectDisk } from '../../disk/object/object-disk.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { BlobPlaces, BlobRecipe, BlobSender, BlobSource, EncodedFields } from '../api/direct.js';
 import { threadedCodec } from '../codec/chunk-codec.js';
 import { Encoder } from '../codec/encoder.js';

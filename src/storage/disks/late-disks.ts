@@ -14,7 +14,7 @@
  * DISK_STALL_MS anyway. pool.ts owns the instance.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeater.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import type { Disk } from '../../disk/device/disk.js';

@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { must } from '../../../base/assert.js';
 import type { Clock, Random } from '../../../base/async/clock.js';
-import { repeatEvery } from '../../../base/async/repeater.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { freeChunk } from '../../../base/data/free-chunk.js';
 import { allSettled, ignoreFailure, refuse } from '../../../base/errors.js';
 import type { DraftBuffers } from '../../../objects/draft-buffers.js';

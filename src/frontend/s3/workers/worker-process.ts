@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import { limitWait } from '../../../base/async/clock.js';
-import { repeatEvery } from '../../../base/async/repeater.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { asOperatingError, errnoName, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { Socket } from 'node:net';
 import { commonClock, systemClock, systemRandom } from '../../../base/async/clock.js';
-import { repeatEvery } from '../../../base/async/repeater.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';

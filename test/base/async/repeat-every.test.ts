@@ -1,6 +1,6 @@
 /** Repeating timers never overlap their rounds, end when cancelled, and back off after failures. */
 import t from 'tap';
-import { repeatEvery, Repeater } from '../../../src/base/async/repeater.js';
+import { repeatEvery, Repeater } from '../../../src/base/async/repeat-every.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 
