@@ -418,7 +418,7 @@ export interface Operations {
           /** The time of the snapshot that was copied. */
           at: number;
           finished_at: number;
-          /** What the run sent to the target. */
+          /** What the run sent to the destination. */
           sent_bytes: number;
           /** False for an incremental copy. */
           is_full: boolean;
@@ -474,12 +474,12 @@ export interface Operations {
           pool: string;
           path: string;
         } | null;
-        /** The time of the sender's snapshot that the replica shows. It is null before the first is complete. */
+        /** The time of the sender's snapshot that the mirror shows. It is null before the first is complete. */
         state_at: number | null;
         received_at: number | null;
         /** `incomplete` is running or can be resumed. */
         transfer: "incomplete" | "applying" | null;
-        /** Why received changes cannot be applied. The replica shows the old state meanwhile. */
+        /** Why received changes cannot be applied. The mirror shows the old state meanwhile. */
         failure: string | null;
       }> | null;
       /** Where notifications and replication go. It is null while the pool is closed. */
@@ -2346,7 +2346,7 @@ export interface Operations {
       failure: string | null;
     };
   };
-  /** List the backups and the replicas. */
+  /** List the backups and the mirrors. */
   'backup-list': {
     request: Record<string, never>;
     answer: {
@@ -2367,7 +2367,7 @@ export interface Operations {
           /** The time of the snapshot that was copied. */
           at: number;
           finished_at: number;
-          /** What the run sent to the target. */
+          /** What the run sent to the destination. */
           sent_bytes: number;
           /** False for an incremental copy. */
           is_full: boolean;
@@ -2423,17 +2423,17 @@ export interface Operations {
           pool: string;
           path: string;
         } | null;
-        /** The time of the sender's snapshot that the replica shows. It is null before the first is complete. */
+        /** The time of the sender's snapshot that the mirror shows. It is null before the first is complete. */
         state_at: number | null;
         received_at: number | null;
         /** `incomplete` is running or can be resumed. */
         transfer: "incomplete" | "applying" | null;
-        /** Why received changes cannot be applied. The replica shows the old state meanwhile. */
+        /** Why received changes cannot be applied. The mirror shows the old state meanwhile. */
         failure: string | null;
       }>;
     };
   };
-  /** Read the header of a store, from which the command derives the store's key. */
+  /** Read the header of a repository, from which the command derives the repository's key. */
   'backup-header': {
     request: {
       /** /DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
@@ -2467,13 +2467,13 @@ export interface Operations {
       } | null;
     };
   };
-  /** Define a backup, once its target has answered. */
+  /** Define a backup, once its destination has answered. */
   'backup-add': {
     request: {
       name: string;
       /** /DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
       address: string;
-      /** What opens a store. The command derives it from the header and the key of the backup. */
+      /** What opens a repository. The command derives it from the header and the key of the backup. */
       key?: {
         store: string;
         master?: string;
@@ -2498,7 +2498,7 @@ export interface Operations {
       };
       /** In bytes for each second. */
       limit?: number;
-      /** Creates the store with this header. */
+      /** Creates the repository with this header. */
       header?: {
         format: "ostraka-backup";
         version: number;
@@ -2536,9 +2536,9 @@ export interface Operations {
       };
       /** Users, keys and policies are copied too. The default is false. */
       accounts?: boolean;
-      /** `keep` also applies to the points that other pools have written to the store. The default is false. */
+      /** `keep` also applies to the points that other pools have written to the repository. The default is false. */
       expireOthers?: boolean;
-      /** The parity of new packs in a store, in percent. The default is 5, and 0 is none. */
+      /** The parity of new packs in a repository, in percent. The default is 5, and 0 is none. */
       parity?: number;
       /** The seconds in which runs read the whole backup back. The default is 30 days, and 0 is never. */
       verifyEvery?: number;
@@ -2562,7 +2562,7 @@ export interface Operations {
         /** The time of the snapshot that was copied. */
         at: number;
         finished_at: number;
-        /** What the run sent to the target. */
+        /** What the run sent to the destination. */
         sent_bytes: number;
         /** False for an incremental copy. */
         is_full: boolean;
@@ -2646,7 +2646,7 @@ export interface Operations {
       }>;
     };
   };
-  /** Replace the key that opens a backup's store. */
+  /** Replace the key that opens a backup's repository. */
   'backup-change-key': {
     request: {
       name: string;
@@ -2680,7 +2680,7 @@ export interface Operations {
       old_key_opens: boolean;
     };
   };
-  /** Remove a backup and its snapshots, and leave its target as it is. */
+  /** Remove a backup and its snapshots, and leave its destination as it is. */
   'backup-remove': {
     request: {
       name: string;
@@ -2693,7 +2693,7 @@ export interface Operations {
       snapshots_left: ReadonlyArray<string>;
     };
   };
-  /** List the points in time at a backup's target, oldest first. */
+  /** List the points in time at a backup's destination, oldest first. */
   'backup-points': {
     request: {
       name: string;
@@ -2702,17 +2702,17 @@ export interface Operations {
     };
     answer: {
       items: ReadonlyArray<{
-        /** Its number in a store, or the name of its snapshot in the other machine's pool. */
+        /** Its number in a repository, or the name of its snapshot in the other machine's pool. */
         point: string;
         /** The id of the state of the tree, which is the same wherever that is kept. */
         state: string;
         /** The time of the sender's snapshot. */
         at: number;
-        /** The sum of the sizes of the files. Only a store knows this and the next two. */
+        /** The sum of the sizes of the files. Only a repository knows this and the next two. */
         bytes: number | null;
         added_bytes: number | null;
         files: number | null;
-        /** The id of the pool that has written it to a store. */
+        /** The id of the pool that has written it to a repository. */
         pool?: string | null;
         /** Whether the backup's last check has found it incomplete. */
         damaged?: boolean;
@@ -2841,7 +2841,7 @@ export interface Operations {
       name: string;
       /** Checks only the newest point. The default is false. */
       latest?: boolean;
-      /** Reads no file data from a store. The default is false. */
+      /** Reads no file data from a repository. The default is false. */
       quick?: boolean;
     };
     answer: {
@@ -2951,7 +2951,7 @@ export interface Operations {
       } | null;
     };
   };
-  /** Remove points in time from a backup's store. */
+  /** Remove points in time from a backup's repository. */
   'backup-forget': {
     request: {
       name: string;
@@ -3072,7 +3072,7 @@ export interface Operations {
       name?: string;
       /** /DIR, ssh://HOST/POOL/DIR or s3://BUCKET/PREFIX?endpoint=URL */
       address?: string;
-      /** What opens a store. The command derives it from the header and the key of the backup. */
+      /** What opens a repository. The command derives it from the header and the key of the backup. */
       key?: {
         store: string;
         master?: string;
@@ -3332,7 +3332,7 @@ export interface Operations {
       } | null;
     };
   };
-  /** Make a replica writable. */
+  /** Make a mirror writable. */
   'backup-promote': {
     request: {
       /** A path from the root of the pool. */

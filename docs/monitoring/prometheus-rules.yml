@@ -149,7 +149,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Pool {{ $labels.pool }} cannot apply the changes that a replica has received.'
+          summary: 'Pool {{ $labels.pool }} cannot apply the changes that a mirror has received.'
           description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
       - alert: OstrakaMountErrors
         expr: increase(ostraka_mount_errors_total[10m]) > 0

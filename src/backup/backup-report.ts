@@ -16,7 +16,7 @@ export type TransferProgress = Infer<typeof transferProgressSchema>;
 export const goodCopySchema = v.object({
   at: about('The time of the snapshot that was copied.', count),
   finished_at: count,
-  sent_bytes: about('What the run sent to the target.', count),
+  sent_bytes: about('What the run sent to the destination.', count),
   is_full: about('False for an incremental copy.', flag),
 });
 
@@ -55,10 +55,10 @@ export type BackupReport = Infer<typeof backupReportSchema>;
 export const mirrorReportSchema = v.object({
   path: about('The read-only directory, from the root of the pool.', text),
   source: about("The sending pool's id and the path there.", v.nullable(v.object({ pool: text, path: text }))),
-  state_at: about("The time of the sender's snapshot that the replica shows. It is null before the first is complete.", v.nullable(count)),
+  state_at: about("The time of the sender's snapshot that the mirror shows. It is null before the first is complete.", v.nullable(count)),
   received_at: v.nullable(count),
   transfer: about('`incomplete` is running or can be resumed.', v.nullable(v.picklist(['incomplete', 'applying']))),
-  failure: about('Why received changes cannot be applied. The replica shows the old state meanwhile.', v.nullable(text)),
+  failure: about('Why received changes cannot be applied. The mirror shows the old state meanwhile.', v.nullable(text)),
 });
 export type MirrorReport = Infer<typeof mirrorReportSchema>;
 
@@ -67,6 +67,6 @@ export type CopiesReport = Infer<typeof copiesReportSchema>;
 
 /** `BackupService` implements this. */
 export interface CopiesReporter {
-  /** It reads only the index, and never contacts a target. @throws OperatingError if the definitions cannot be read */
+  /** It reads only the index, and never contacts a destination. @throws OperatingError if the definitions cannot be read */
   reports(): Promise<CopiesReport>;
 }

@@ -1,6 +1,6 @@
 /**
  * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It takes no snapshot
- * before the target has answered, so an absent target costs the pool nothing but the base.
+ * before the destination has answered, so an absent destination costs the pool nothing but the base.
  */
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../base/errors.js';
 import { type MissingFiles, NO_FILES } from '../namespace/api/missing-files.js';
@@ -22,7 +22,7 @@ import { Verification } from './verification.js';
 
 /** An interrupted transfer that does not fit is dropped once the present files need less than this share of its room. */
 const SMALLER_SHARE = 0.9;
-/** A run makes this many copies at most: the changes, then what the target turns out to lack, and then the whole tree. */
+/** A run makes this many copies at most: the changes, then what the destination turns out to lack, and then the whole tree. */
 const COPIES_MAX = 3;
 
 export class BackupRun {
@@ -35,10 +35,10 @@ export class BackupRun {
     private readonly site: Site,
     definitions: Pick<Definitions, 'update'>,
     backup: Backup,
-    private readonly target: Destination,
+    private readonly destination: Destination,
     private readonly work: Work & { readonly force: boolean; readonly isScheduled?: boolean },
   ) {
-    this.#verification = new Verification(site, target, backup, (fields) => definitions.update(backup.name, fields));
+    this.#verification = new Verification(site, destination, backup, (fields) => definitions.update(backup.name, fields));
   }
 
   private get backup(): Backup {
@@ -50,10 +50,10 @@ export class BackupRun {
   }
 
   async run(): Promise<RunResult> {
-    const { site, backup, target, work } = this;
+    const { site, backup, destination, work } = this;
     const states = await site.states(backup.path);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
-    const { interrupted, ...standing } = await target.standing(states, own, work.force);
+    const { interrupted, ...standing } = await destination.standing(states, own, work.force);
     let base = await this.#usable(standing.base);
     const canResume = interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
     const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
@@ -77,7 +77,7 @@ export class BackupRun {
   async #usable(base: KeptState | undefined): Promise<KeptState | undefined> {
     const { lastState, startsOver, damage } = this.backup;
     if (base?.state.id === lastState) return startsOver === true ? undefined : base;
-    const damaged = damage === undefined ? [] : (await this.target.points()).filter(({ point }) => damage.points.includes(point));
+    const damaged = damage === undefined ? [] : (await this.destination.points()).filter(({ point }) => damage.points.includes(point));
     return damaged.some(({ state }) => state === base?.state.id) ? undefined : base;
   }
 
@@ -90,13 +90,13 @@ export class BackupRun {
     const { damage, missing, risks = [] } = backup;
     const lacks = incompleteOf(backup.path, [missing]);
     if (damage?.newest === true && lacks.incomplete === undefined)
-      refuse('EBADMSG', 'the target does not return the copy that it has accepted', '"ostraka backup check" has the details.');
+      refuse('EBADMSG', 'the destination does not return the copy that it has accepted', '"ostraka backup check" has the details.');
     if (damage?.newest === false)
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
     for (const { message } of risks) this.#notes.add(message);
     const lastFailure = damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
     await this.#verification.update({ lastFailure, checkFailed: undefined });
-    const copied = { snapshot: name, at: created.seconds, sent_bytes: this.target.sentBytes, is_full: isFull, resumed };
+    const copied = { snapshot: name, at: created.seconds, sent_bytes: this.destination.sentBytes, is_full: isFull, resumed };
     return { ...copied, ...lacks, expired_points: this.#expired, repaired_objects: this.#repaired, notes: [...this.#notes] };
   }
 
@@ -181,7 +181,7 @@ export class BackupRun {
     base: KeptState | undefined,
     isResumed = false,
   ): Promise<{ kept: KeptState | undefined; isFull: boolean; unreadable: number }> {
-    const { site, backup, target, work } = this;
+    const { site, backup, destination, work } = this;
     // The directory may have been replaced since the base.
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
@@ -194,7 +194,7 @@ export class BackupRun {
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
     const keepsAll = site.pool.undecided || isPresent(snapshot);
-    if (keepsAll && (await target.canKeepAll?.()) === false)
+    if (keepsAll && (await destination.canKeepAll?.()) === false)
       this.#notes.add('The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.');
     const delivery: Delivery = {
       ...{ transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers },
@@ -202,28 +202,28 @@ export class BackupRun {
       definitions: await definitionsFor(site, backup, snapshot, this.#notes),
       keep: keepsAll ? undefined : backup.keep,
     };
-    const sentBefore = target.sentBytes;
+    const sentBefore = destination.sentBytes;
     let { missing } = outgoing;
     try {
-      const delivered = await pump(outgoing, await target.incoming(delivery), 'sending', work);
+      const delivered = await pump(outgoing, await destination.incoming(delivery), 'sending', work);
       this.#count(delivered);
       missing = delivered.missing ?? missing;
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      // A store may have the base from another pool, or of a directory that was replaced.
+      // A repository may have the base from another pool, or of a directory that was replaced.
       if (error.code === 'ESTALE' && increment !== undefined && !isResumed && !isSshAddress(backup.target.address))
         return this.#send(snapshot, undefined);
       // A lower --keep is the way to make room.
       if (error.code === 'ENOSPC') await this.#expire(delivery).catch(ignoreFailure);
-      // The target has published the state, and only its answer was lost.
+      // The destination has published the state, and only its answer was lost.
       if (error.code !== 'EALREADY') throw error;
     }
     const times = { at: snapshot.created.seconds, finished_at: site.clock.now().seconds };
-    const report = { ...times, sent_bytes: target.sentBytes - sentBefore, is_full: increment === undefined };
+    const report = { ...times, sent_bytes: destination.sentBytes - sentBefore, is_full: increment === undefined };
     const older = base && (await this.#outgoing(base.snapshot).catch(ignoreFailure));
     const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
     work.gauge.begin('checking');
-    // What the target itself has lost may be missing from its older points too.
+    // What the destination itself has lost may be missing from its older points too.
     if (missing.count > Math.max(outgoing.missing.count, this.#missingOf(base).count))
       await this.#verification.update({ suspects: this.backup.suspects ?? [] });
     this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
@@ -245,7 +245,7 @@ export class BackupRun {
     if (this.site.pool.undecided) return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
     this.work.gauge.begin('expiring');
     try {
-      this.#count(await this.target.expire(delivery, this.backup));
+      this.#count(await this.destination.expire(delivery, this.backup));
       await this.#verification.afterExpiry();
     } catch (thrown) {
       const { code, message, hint } = asOperatingError(thrown);

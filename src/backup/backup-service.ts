@@ -15,7 +15,7 @@ import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report
 import { BackupRun, dropOwnSnapshots } from './backup-run.js';
 import { type Backup, checkBackupName, Definitions, noSuchBackup, type DestinationAccess } from './definitions.js';
 import { Meter } from './meter.js';
-import { targetsOverlap, withDestination } from './open-destination.js';
+import { destinationsOverlap, withDestination } from './open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
 import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
@@ -26,12 +26,12 @@ import { Verification } from './verification.js';
 const POLL_MS = 5000;
 /** The pause after a failed run begins with the first of these, and doubles up to the second. */
 const [RETRY_MS, RETRY_MS_MAX] = [15_000, 900_000];
-/** Each run holds some dozens of MiB. With two, a slow target does not hold up all the others. */
+/** Each run holds some dozens of MiB. With two, a slow destination does not hold up all the others. */
 const SCHEDULED_RUNS_MAX = 2;
 /** A stored failure is cut to this length. */
 const MESSAGE_CHARACTERS_MAX = 2000;
-/** If a store cannot be opened for one of these reasons, its address has answered without the backup. */
-const STORE_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBADMSG', 'ENOTEMPTY'];
+/** If a repository cannot be opened for one of these reasons, its address has answered without the backup. */
+const REPOSITORY_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBADMSG', 'ENOTEMPTY'];
 
 export type Settings = Pick<
   Backup,
@@ -131,26 +131,26 @@ export class BackupService implements CopiesReporter {
     access: DestinationAccess,
     limit: number | undefined,
     work: Omit<DestinationOptions, 'random'>,
-    use: (target: Destination) => Promise<T>,
+    use: (destination: Destination) => Promise<T>,
   ): Promise<T> {
     return withDestination(access, { ...work, random: this.site.random, limit }, use);
   }
 
-  #withDestinationOf<T>({ target, limit, parityPercent }: Backup, work: Work, use: (target: Destination) => Promise<T>): Promise<T> {
+  #withDestinationOf<T>({ target, limit, parityPercent }: Backup, work: Work, use: (destination: Destination) => Promise<T>): Promise<T> {
     return this.withDestination(target, limit, { ...work, parityPercent }, use);
   }
 
-  /** Works like `withDestination`, for a restore. If the target is that of a backup of this pool, the damage that it meets goes on record. */
+  /** Works like `withDestination`, for a restore. Damage at the destination of one of this pool's backups goes on record. */
   async readFrom<T extends Pick<RunResult, 'incomplete'>>(
     access: DestinationAccess,
     limit: number | undefined,
     work: Work,
-    use: (target: Destination) => Promise<T>,
+    use: (destination: Destination) => Promise<T>,
   ): Promise<T> {
     const seen = { packs: [] as string[], isIncomplete: false };
     try {
-      const result = await this.withDestination(access, limit, work, (target) =>
-        use(target).finally(() => (seen.packs = [...(target.suspects ?? [])])),
+      const result = await this.withDestination(access, limit, work, (destination) =>
+        use(destination).finally(() => (seen.packs = [...(destination.suspects ?? [])])),
       );
       seen.isIncomplete = result.incomplete !== undefined;
       return result;
@@ -176,18 +176,18 @@ export class BackupService implements CopiesReporter {
   }
 
   /** Returns undefined for an empty prefix. */
-  async storeHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
-    const [{ readRepositoryHeader }, { storeOptions }] = await Promise.all([
+  async repositoryHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
+    const [{ readRepositoryHeader }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
       import('./repository-destination.js'),
     ]);
-    return readRepositoryHeader(storeOptions(access, { ...work, random: this.site.random }));
+    return readRepositoryHeader(repositoryOptions(access, { ...work, random: this.site.random }));
   }
 
   /**
-   * Stores a backup once its target has answered.
-   * @param header creates the store
-   * @param replaces changes an existing backup, which keeps its base if its target and path stay
+   * Stores a backup once its destination has answered.
+   * @param header creates the repository
+   * @param replaces changes an existing backup, which keeps its base if its destination and path stay
    */
   add(settings: Settings, header: RepositoryHeader | undefined, replaces: boolean, work: Performance): Promise<BackupReport> {
     const { name, target, path } = settings;
@@ -198,15 +198,15 @@ export class BackupService implements CopiesReporter {
       if (others.length < all.length && !replaces)
         refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
       if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
-      const rival = others.find((each) => targetsOverlap(each.target.address, target.address));
+      const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
       if (rival !== undefined)
         refuse('EEXIST', `the backup "${rival.name}" already uses this address`, 'Give each backup a directory or a prefix of its own.');
       if (header !== undefined) {
-        const [{ createRepository }, { storeOptions }] = await Promise.all([
+        const [{ createRepository }, { repositoryOptions }] = await Promise.all([
           import('./repository/open-repository.js'),
           import('./repository-destination.js'),
         ]);
-        await createRepository(storeOptions(target, { ...work, random: this.site.random }), header);
+        await createRepository(repositoryOptions(target, { ...work, random: this.site.random }), header);
       }
       await this.withDestination(target, undefined, work, (opened) => opened.points());
       return this.#own(name, work, true, async () => {
@@ -229,7 +229,7 @@ export class BackupService implements CopiesReporter {
     return this.#own(name, work, true, async () => act(await this.definitions.get(name)));
   }
 
-  /** Removes a backup and its snapshots, but nothing at its target. Returns the snapshots that stay. */
+  /** Removes a backup and its snapshots, but nothing at its destination. Returns the snapshots that stay. */
   remove(name: string, keepsSnapshots: boolean, work: Performance): Promise<string[]> {
     return this.#own(name, work, true, async () => {
       if (!(await this.definitions.names()).includes(name)) noSuchBackup(name);
@@ -248,9 +248,9 @@ export class BackupService implements CopiesReporter {
       const backup = await definitions.get(name);
       let isOpen = false;
       try {
-        const result = await this.#withDestinationOf(backup, work, async (target) => {
+        const result = await this.#withDestinationOf(backup, work, async (destination) => {
           isOpen = true;
-          return new BackupRun(site, definitions, await definitions.get(name), target, { ...work, force, isScheduled }).run();
+          return new BackupRun(site, definitions, await definitions.get(name), destination, { ...work, force, isScheduled }).run();
         });
         this.#retries.delete(name);
         site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
@@ -267,7 +267,7 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  /** @param isOpen the target has answered with this backup's store */
+  /** @param isOpen the destination has answered with this backup's repository */
   async #recordFailure(
     backup: Backup,
     { code, message }: Pick<OperatingError, 'code' | 'message'>,
@@ -276,7 +276,7 @@ export class BackupService implements CopiesReporter {
   ): Promise<void> {
     const at = this.site.clock.now().seconds;
     const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
-    const isGone = !isOpen && !isUnplugged && STORE_IS_GONE.includes(code) && backup.lastState !== undefined;
+    const isGone = !isOpen && !isUnplugged && REPOSITORY_IS_GONE.includes(code) && backup.lastState !== undefined;
     const fields = {
       lastFailure: { at, code, message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX) },
       checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),
@@ -286,18 +286,18 @@ export class BackupService implements CopiesReporter {
   }
 
   /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
-  #verification(backup: Backup, target: Destination): Verification {
-    return new Verification(this.site, target, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
+  #verification(backup: Backup, destination: Destination): Verification {
+    return new Verification(this.site, destination, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
   }
 
   check(name: string, how: Parameters<Verification['onRequest']>[0], work: Performance): Promise<CheckResult> {
     return this.#own(name, work, false, async () => {
       const backup = await this.definitions.get(name);
       let isOpen = false;
-      return this.#withDestinationOf(backup, work, async (target) => {
+      return this.#withDestinationOf(backup, work, async (destination) => {
         isOpen = true;
         work.gauge.begin('checking');
-        const verification = this.#verification(backup, target);
+        const verification = this.#verification(backup, destination);
         const verdict = await verification.onRequest(how);
         if (backup.checkFailed === true) await verification.update({ lastFailure: undefined, checkFailed: undefined });
         return checkResult(backup, verdict);
@@ -308,15 +308,15 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  /** Removes points from a backup's store. The last copy and the last good one stay. */
+  /** Removes points from a backup's repository. The last copy and the last good one stay. */
   forget(name: string, named: readonly string[] | 'damaged', work: Performance): Promise<Delivered> {
     return this.#own(name, work, false, async () => {
       const backup = await this.definitions.get(name);
-      return this.#withDestinationOf(backup, work, async (target) => {
-        if (target.forget === undefined)
+      return this.#withDestinationOf(backup, work, async (destination) => {
+        if (destination.forget === undefined)
           refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
         if (this.site.pool.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
-        const verification = this.#verification(backup, target);
+        const verification = this.#verification(backup, destination);
         // What was missing at the last check may be back.
         const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
         if (named === 'damaged' && mayReturn === true)
@@ -326,11 +326,13 @@ export class BackupService implements CopiesReporter {
             '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
           );
         const { lastState, goodState } = verification.backup;
-        const kept = (await target.points()).filter(({ state }) => state === lastState || state === goodState).map(({ point }) => point);
+        const kept = (await destination.points())
+          .filter(({ state }) => state === lastState || state === goodState)
+          .map(({ point }) => point);
         const points = named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
         if (points.some((point) => kept.includes(point)))
           refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
-        const result = await target.forget(points);
+        const result = await destination.forget(points);
         await verification.afterExpiry();
         return result;
       });

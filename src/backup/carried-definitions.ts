@@ -98,7 +98,7 @@ export async function exportDefinitions(site: Site, snapshot: Snapshot, path: re
   return bounded(await encode(site, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
 }
 
-/** The secrets of targets go only to an encrypted store, or together with those of the accounts. A failure becomes a note. */
+/** The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes a note. */
 export async function definitionsFor(
   site: Site,
   { path, accounts, target }: Backup,

@@ -32,8 +32,11 @@ function ofOnePool(all: readonly PointReport[], source = ''): PointReport[] {
   return refuse('EINVAL', `the backup has ${what}`, `Choose with ${choices.join(' or ')}.`);
 }
 
-export async function choosePoint(target: Destination, { at = Infinity, point, source, lastState }: PointChoice): Promise<PointReport> {
-  const [all, unreadable = []] = [await target.points(), await target.unreadablePoints?.()];
+export async function choosePoint(
+  destination: Destination,
+  { at = Infinity, point, source, lastState }: PointChoice,
+): Promise<PointReport> {
+  const [all, unreadable = []] = [await destination.points(), await destination.unreadablePoints?.()];
   if (unreadable.some((each) => each === point || all.length === 0))
     refuse('EBADMSG', `the record of the backup's point ${point ?? unreadable.join(', ')} is missing or damaged`, LIST_HINT);
   if (all.length === 0) refuse('ENOENT', 'the backup has no point in time', 'Check the address.');

@@ -9,7 +9,7 @@ export const isAtRisk = ({ risks = [] }: BackupReport): boolean => risks.some(({
 export function damageText({ newest, files, points, unrepaired_objects: objects }: NonNullable<BackupReport['damage']>): string {
   if (newest) return files ? `its last copy lacks data of ${plural(files, 'file')}` : 'its last copy does not restore completely';
   if (points.length > 0) return `${plural(points.length, 'older point')} cannot be restored completely`;
-  return `${plural(objects, 'object')} in its store could not be repaired`;
+  return `${plural(objects, 'object')} in its repository could not be repaired`;
 }
 
 export function damageRemedy({ name, damage }: Pick<BackupReport, 'name' | 'damage'>, pool: string): string {

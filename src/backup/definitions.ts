@@ -9,10 +9,10 @@ import { BACKUP_PREFIX, backupKey, backupRange, decodeSetting, encodeSetting, pa
 import { missingFilesSchema } from '../namespace/api/missing-files.js';
 import type { BackupScope } from '../partitioning/ranges/bucket-backups.js';
 import { isSshAddress } from './ssh/address.js';
-import { findingsSchema, storeKeySchema } from './repository/api.js';
+import { findingsSchema, repositoryKeySchema } from './repository/api.js';
 import { PERIODS } from '../pool/jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../pool/limits.js';
-import { sealedTarget } from '../pool/secrets/plain-rows.js';
+import { sealedDestination } from '../pool/secrets/plain-rows.js';
 import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backup-report.js';
 
 export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
@@ -20,18 +20,18 @@ export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(i
 const secret = v.pipe(text, v.nonEmpty(), v.maxLength(4096));
 export const credentialsSchema = v.object({ accessKeyId: secret, secretAccessKey: secret, sessionToken: v.optional(secret) });
 
-/** A target, and what opens it if it is a store. `key` and `credentials` are secret. */
-export const accessSchema = v.object({ address: text, key: v.optional(storeKeySchema), credentials: v.optional(credentialsSchema) });
+/** A destination, and what opens it if it is a repository. `key` and `credentials` are secret. */
+export const accessSchema = v.object({ address: text, key: v.optional(repositoryKeySchema), credentials: v.optional(credentialsSchema) });
 const secretsSchema = v.pipe(text, v.parseJson(), v.omit(accessSchema, ['address']));
 
 /** In a row, `sealed` replaces the secrets. It is left in a backup that was read only if the pool cannot open it. */
-const targetSchema = v.object({ ...accessSchema.entries, sealed: v.optional(text) });
-export type DestinationAccess = Infer<typeof targetSchema>;
+const destinationSchema = v.object({ ...accessSchema.entries, sealed: v.optional(text) });
+export type DestinationAccess = Infer<typeof destinationSchema>;
 
 /** It keeps the fields that a later release has added. */
 const backupSchema = v.looseObject({
   name: text,
-  target: targetSchema,
+  target: destinationSchema,
   path: texts,
   everySeconds: v.optional(integer(1)),
   keep: v.optional(keepSchema),
@@ -47,14 +47,14 @@ const backupSchema = v.looseObject({
   lastGood: v.optional(goodCopySchema),
   /** The id of the last state that was found complete. It does not expire. */
   goodState: v.optional(text),
-  /** The id and the time of the state that was copied last, and what the target lacks of it. */
+  /** The id and the time of the state that was copied last, and what the destination lacks of it. */
   lastState: v.optional(text),
   lastRunSeconds: v.optional(count),
   missing: v.optional(missingFilesSchema),
   damage: v.optional(damageSchema),
   risks: v.optional(v.array(riskSchema)),
   findings: v.optional(findingsSchema),
-  /** A restore has met damage since the last check. In a store, it lies in these packs. */
+  /** A restore has met damage since the last check. In a repository, it lies in these packs. */
   suspects: v.optional(texts),
   /** When everything was last read back, and the start and the progress of the next round. */
   verifiedSeconds: v.optional(count),
@@ -139,13 +139,13 @@ export class Definitions {
   async put(backup: Backup): Promise<void> {
     const { key, credentials } = backup.target;
     const hasSecrets = key?.master !== undefined || credentials !== undefined;
-    const target = (hasSecrets ? sealedTarget(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
-    await this.index.transact((tx) => tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target }))));
+    const destination = (hasSecrets ? sealedDestination(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
+    await this.index.transact((tx) => tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target: destination }))));
     this.#unsaved.delete(backup.name);
     await this.index.durable();
   }
 
-  /** It leaves the target as it is stored, so a run does not depend on the disks taking a share of the key for secrets. */
+  /** It leaves the destination as it is stored, so a run does not depend on the disks taking a share of the key for secrets. */
   async update(name: string, fields: Partial<Backup> & { readonly target?: never }): Promise<void> {
     const all = { ...this.#unsaved.get(name), ...fields };
     if (!this.index.writable) return void this.#unsaved.set(name, all);

@@ -1,4 +1,4 @@
-/** The interface of the place that a backup goes to, which is another machine's pool or a store. */
+/** The interface of the place that a backup goes to, which is another machine's pool or a repository. */
 import type { Buffer } from 'node:buffer';
 import type { Random } from '../base/async/clock.js';
 import type { Transfer } from '../index/schema/mirror-rows.js';
@@ -24,12 +24,12 @@ export interface Delivery {
   readonly accounts: Buffer | undefined;
   /** What the pool defines outside the tree's rows, such as quotas and classes. */
   readonly definitions?: Buffer | undefined;
-  /** The directory was promoted after it received the base, so the target may become its mirror. */
+  /** The directory was promoted after it received the base, so the destination may become its mirror. */
   readonly isReturn: boolean;
   readonly force: boolean;
   /** Without it, nothing expires. */
   readonly keep: Schedule | undefined;
-  /** The source may be out of date, so a target that has counts of its own must not apply them (I14). */
+  /** The source may be out of date, so a destination that has counts of its own must not apply them (I14). */
   readonly keepsAll?: boolean;
   readonly expiresOthers: boolean;
 }
@@ -38,11 +38,11 @@ export interface Delivered {
   /** The number of points that have expired. */
   readonly expired: number;
   readonly notes: readonly string[];
-  /** What the new state lacks, if the target tells. */
+  /** What the new state lacks, if the destination tells. */
   readonly missing?: MissingFiles | undefined;
 }
 
-/** The fields are as in the store's `CheckOptions`. */
+/** The fields are as in the repository's `CheckOptions`. */
 export interface CheckRequest extends Pick<CheckOptions, 'known' | 'share' | 'suspects'> {
   /** The state that the backup has copied last. `latest` leaves out the points before it. */
   readonly state?: string | undefined;
@@ -81,7 +81,7 @@ export interface Download {
 /** Calls must not overlap. */
 export interface Destination {
   readonly sentBytes: number;
-  /** The packs of a store in which reads have met damage. */
+  /** The packs of a repository in which reads have met damage. */
   readonly suspects?: ReadonlySet<string>;
   /** Returns the points in time, oldest first. */
   points(): Promise<PointReport[]>;
@@ -96,16 +96,16 @@ export interface Destination {
     force: boolean,
   ): Promise<{ readonly base: KeptState | undefined; readonly interrupted: Transfer | undefined }>;
   incoming(delivery: Delivery): Promise<Incoming<Delivered>>;
-  /** Whether a target that may have counts of its own honours `keepsAll`. */
+  /** Whether a destination that may have counts of its own honours `keepsAll`. */
   canKeepAll?(): Promise<boolean>;
-  /** Follows a transfer, also one that has found the target full. */
+  /** Follows a transfer, also one that has found the destination full. */
   expire(delivery: Delivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
   /** @param path lies within the point's tree */
   download(point: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download>;
   /** Returns undefined unless the point has the file, and can read all of the range. */
   readFile(point: PointReport, file: MissingFile): Promise<FileRange | undefined>;
   check(how: CheckRequest): Promise<Verdict>;
-  /** Only a store has this and the next two. It returns what the next check needs. */
+  /** Only a repository has this and the next two. It returns what the next check needs. */
   findings?(): Promise<Findings | undefined>;
   /** Returns the points that `points` leaves out, because their records are damaged. */
   unreadablePoints?(): Promise<string[]>;

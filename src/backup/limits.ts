@@ -1,4 +1,4 @@
-/** The sizes and bounds of backups, each with the reason for its value. A reader of a store depends on none of the writer's choices. */
+/** The sizes and bounds of backups, each with the reason for its value. A repository's reader depends on none of the writer's choices. */
 import { KiB, MiB } from '../base/limits.js';
 
 /** A pack is closed at this stored size. A PUT then costs far less than a month of its storage, and three packs fit in memory. */
@@ -55,7 +55,7 @@ export const WINDOWS_AHEAD = 4;
 /** The entries of a directory whose nodes are fetched together. */
 export const ENTRIES_AT_ONCE = 4096;
 
-/** The ranges that one pass of marking holds, about 30 MiB. A larger store takes several passes. */
+/** The ranges that one pass of marking holds, about 30 MiB. A larger repository takes several passes. */
 export const MARKS_MAX = 1_000_000;
 /** What a marked pack costs, in ranges. */
 export const PACK_MARKS = 8;

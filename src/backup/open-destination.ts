@@ -1,4 +1,4 @@
-/** Checks the addresses of targets, and connects to them. The code of each kind is loaded when it is first used. */
+/** Checks the addresses of destinations, and connects to them. The code of each kind is loaded when it is first used. */
 import { asOperatingError, crashOnBug, refuse } from '../base/errors.js';
 import { isDirectoryAddress, isRelativePath, normaliseDirectory } from '../disk/object/directory-address.js';
 import { normaliseStoreAddress, storesOverlap } from '../disk/s3/address.js';
@@ -36,7 +36,7 @@ export function isValidDestination(text: string): boolean {
 }
 
 /** Whether two addresses in normal form are the same place, or one lies inside the other. */
-export function targetsOverlap(a: string, b: string): boolean {
+export function destinationsOverlap(a: string, b: string): boolean {
   if (a.startsWith('s3://') && b.startsWith('s3://')) return storesOverlap(a, b);
   return `${a}/`.startsWith(`${b}/`) || `${b}/`.startsWith(`${a}/`);
 }
@@ -51,11 +51,11 @@ export function refuseSealed(access: DestinationAccess): void {
     );
 }
 
-/** If an ssh session breaks during a transfer, `use` is called again with a new one. A store repeats its single requests instead. */
+/** If an ssh session breaks during a transfer, `use` is called again with a new one. A repository repeats its single requests instead. */
 export function withDestination<T>(
   access: DestinationAccess,
   options: DestinationOptions,
-  use: (target: Destination) => Promise<T>,
+  use: (destination: Destination) => Promise<T>,
 ): Promise<T> {
   const attempt = (): Promise<T> => connected(access, options, use);
   return isSshAddress(access.address) ? reconnecting(options, attempt) : attempt();
@@ -81,14 +81,18 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
   }
 }
 
-async function connected<T>(access: DestinationAccess, options: DestinationOptions, use: (target: Destination) => Promise<T>): Promise<T> {
+async function connected<T>(
+  access: DestinationAccess,
+  options: DestinationOptions,
+  use: (destination: Destination) => Promise<T>,
+): Promise<T> {
   refuseSealed(access);
-  const target = isSshAddress(access.address)
+  const destination = isSshAddress(access.address)
     ? (await import('./ssh-destination.js')).connectOverSsh(access.address, options)
     : await (await import('./repository-destination.js')).RepositoryDestination.open(access, options);
   try {
-    return await use(target);
+    return await use(destination);
   } finally {
-    await target.close();
+    await destination.close();
   }
 }

@@ -1,4 +1,4 @@
-/** A prefix in an S3 store as the target of a backup. */
+/** A prefix in an S3 store as the destination of a backup. */
 import { refuse } from '../base/errors.js';
 import { plural } from '../base/plural.js';
 import type { FileRange, MissingFile } from '../namespace/api/missing-files.js';
@@ -13,7 +13,7 @@ import { expiredPoints } from './retention.js';
 import { stored } from './site.js';
 import type { CheckRequest, Delivered, Delivery, Download, Destination, DestinationOptions, Verdict } from './destination.js';
 
-export function storeOptions(
+export function repositoryOptions(
   { address, credentials }: DestinationAccess,
   { clock, random, signal, limit, gauge, parityPercent }: DestinationOptions,
 ): RepositoryOptions {
@@ -31,25 +31,25 @@ export function storeOptions(
 
 export class RepositoryDestination implements Destination {
   constructor(
-    private readonly store: Repository,
+    private readonly repository: Repository,
     private readonly options: DestinationOptions,
   ) {}
 
   static async open(access: DestinationAccess, options: DestinationOptions): Promise<RepositoryDestination> {
-    const key = access.key ?? refuse('EINVAL', 'the request for a store needs the field "key"');
-    return new RepositoryDestination(await openRepository(storeOptions(access, options), key), options);
+    const key = access.key ?? refuse('EINVAL', 'the request for a repository needs the field "key"');
+    return new RepositoryDestination(await openRepository(repositoryOptions(access, options), key), options);
   }
 
   get sentBytes(): number {
-    return this.store.traffic.sentBytes;
+    return this.repository.traffic.sentBytes;
   }
 
   get suspects(): ReadonlySet<string> {
-    return this.store.suspects;
+    return this.repository.suspects;
   }
 
   async points(): Promise<PointReport[]> {
-    return (await this.store.points()).map(({ number, state, source, bytes, addedBytes, nodes }) => {
+    return (await this.repository.points()).map(({ number, state, source, bytes, addedBytes, nodes }) => {
       return {
         point: String(number),
         state: state.id,
@@ -62,14 +62,14 @@ export class RepositoryDestination implements Destination {
     });
   }
 
-  /** A store knows files by their inode numbers, which a received state has in common with no point. */
+  /** A repository knows files by their inode numbers, which a received state has in common with no point. */
   async standing(_states: unknown, own: readonly KeptState[]): ReturnType<Destination['standing']> {
-    const kept = new Set((await this.store.points()).map(({ state }) => state.id));
-    return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.store.interrupted() };
+    const kept = new Set((await this.repository.points()).map(({ state }) => state.id));
+    return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
   }
 
   async incoming({ transfer, accounts, definitions }: Delivery): Promise<Incoming<Delivered>> {
-    const incoming = await this.store.incoming(transfer, { accounts, definitions });
+    const incoming = await this.repository.incoming(transfer, { accounts, definitions });
     return {
       position: incoming.position,
       copiesData: incoming.copiesData,
@@ -85,7 +85,7 @@ export class RepositoryDestination implements Destination {
     { transfer, keep, expiresOthers }: Delivery,
     { goodState, damage }: Pick<Backup, 'goodState' | 'damage'>,
   ): Promise<Delivered> {
-    const all = await this.store.points();
+    const all = await this.repository.points();
     const own = all.filter(({ source }) => expiresOthers || source === transfer.source);
     const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
     const good = own.findIndex(({ state }) => state.id === goodState);
@@ -96,14 +96,14 @@ export class RepositoryDestination implements Destination {
     const { expired, notes } = await this.#remove(old.filter((point) => !mayBeNeeded(point)));
     if (keep !== undefined && own.length < all.length)
       notes.push(
-        `The store keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
+        `The repository keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
       );
     return { expired, notes };
   }
 
   async download({ point }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     const found =
-      (await this.store.points()).find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
+      (await this.repository.points()).find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
     const damaged: string[] = [];
     const leaveOut =
       (what: string) =>
@@ -111,21 +111,27 @@ export class RepositoryDestination implements Destination {
         ignoreDamage(thrown);
         damaged.push(what);
       };
-    const accounts = withAccounts ? await this.store.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
-    const definitions = await this.store.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
-    const barriers = await this.store.barriers(found, stored(path));
-    return { outgoing: await this.store.outgoing(found, stored(path)), accounts: async () => accounts, definitions, damaged, barriers };
+    const accounts = withAccounts ? await this.repository.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
+    const definitions = await this.repository.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
+    const barriers = await this.repository.barriers(found, stored(path));
+    return {
+      outgoing: await this.repository.outgoing(found, stored(path)),
+      accounts: async () => accounts,
+      definitions,
+      damaged,
+      barriers,
+    };
   }
 
   readFile({ point }: PointReport, file: MissingFile): Promise<FileRange | undefined> {
-    return this.store.readFile(Number(point), file);
+    return this.repository.readFile(Number(point), file);
   }
 
   async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<Verdict> {
     const { gauge } = this.options;
-    const all = await this.store.points();
+    const all = await this.repository.points();
     const numberOf = (id: string | undefined): number | undefined => all.findLast((each) => each.state.id === id)?.number;
-    const { damagedPoints, ...checked } = await this.store.check({
+    const { damagedPoints, ...checked } = await this.repository.check({
       ...how,
       onlyFrom: latest === true ? (numberOf(state) ?? all.at(-1)?.number) : undefined,
       readsData: quick !== true,
@@ -135,29 +141,29 @@ export class RepositoryDestination implements Destination {
     const damaged = damagedPoints.map(({ number, missing }) => {
       return { point: String(number), missing, needsWholeCopy: missing?.files.some(({ range }) => range === undefined) ?? true };
     });
-    const risks = (await this.store.risks()).map(({ isCertain: certain, message }) => ({ certain, message }));
+    const risks = (await this.repository.risks()).map(({ isCertain: certain, message }) => ({ certain, message }));
     return { ...checked, damaged, risks };
   }
 
   findings(): Promise<Findings | undefined> {
-    return this.store.findings();
+    return this.repository.findings();
   }
 
   async unreadablePoints(): Promise<string[]> {
-    return (await this.store.unreadablePoints()).map(String);
+    return (await this.repository.unreadablePoints()).map(String);
   }
 
   async forget(points: readonly string[]): Promise<Delivered> {
-    const all = [...(await this.store.points()), ...(await this.store.unreadablePoints()).map((number) => ({ number }))];
+    const all = [...(await this.repository.points()), ...(await this.repository.unreadablePoints()).map((number) => ({ number }))];
     const find = (point: string): Expiring =>
       all.find(({ number }) => String(number) === point) ?? refuse('ENOENT', `the backup has no point "${point}"`);
     return this.#remove(points.map(find));
   }
 
   async #remove(points: readonly Expiring[]): Promise<Delivered & { readonly notes: string[] }> {
-    const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.store.expire(points);
+    const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.repository.expire(points);
     const notes = retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that should go.`];
-    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the store.`);
+    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the repository.`);
     if (obstacle !== undefined)
       notes.push(
         `No space is freed while ${obstacle}. Put it back, or remove the points that need it with "ostraka backup forget --damaged".`,
@@ -166,6 +172,6 @@ export class RepositoryDestination implements Destination {
   }
 
   async close(): Promise<void> {
-    this.store.close();
+    this.repository.close();
   }
 }

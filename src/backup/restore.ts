@@ -1,4 +1,4 @@
-/** Restores a point in time of a target into a directory, which is writable afterwards. An interrupted restore continues when it is repeated. */
+/** Restores a point in time into a directory, which is writable afterwards. An interrupted restore continues when it is repeated. */
 import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import type { Transfer } from '../index/schema/mirror-rows.js';
 import { pump } from './transfer/pump.js';
@@ -10,16 +10,16 @@ import type { Destination } from './destination.js';
 
 export type RestoreOptions = PointChoice & PlanOptions;
 
-export async function restore(site: Site, target: Destination, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+export async function restore(site: Site, destination: Destination, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
   const into = stored(options.into);
   // A mirror would take a later state of its source in place of its files.
   const { holds, receipt } = (await site.mirrors.at(into)) ?? {};
   if (holds !== undefined && receipt?.promotes !== true)
-    refuse('ENOTEMPTY', `${shown(options.into)} is a replica`, 'Restore into a new directory.');
-  const point = await choosePoint(target, options);
-  const download = await target.download(point, options.path, options.accounts);
+    refuse('ENOTEMPTY', `${shown(options.into)} is a mirror`, 'Restore into a new directory.');
+  const point = await choosePoint(destination, options);
+  const download = await destination.download(point, options.path, options.accounts);
   const { transfer } = download.outgoing;
-  if (transfer.base !== undefined) refuse('EPROTO', 'the target offers only changes, and not the whole tree');
+  if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
   const planner = await RestorePlanner.open(site, download, options);
   const incoming = await site.mirrors
     .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })

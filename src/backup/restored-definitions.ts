@@ -85,7 +85,7 @@ export class RestoredDefinitions {
   }
 
   async #add({ name, access, buckets, backlogMax }: CarriedTarget): Promise<void> {
-    if (access === undefined) refuse('ENOKEY', 'its URL and token travel only to an encrypted store, or with --accounts');
+    if (access === undefined) refuse('ENOKEY', 'its URL and token travel only to an encrypted repository, or with --accounts');
     await this.definer.addTarget(name, access, { buckets, backlogMax });
   }
 }

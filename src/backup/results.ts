@@ -4,13 +4,13 @@ import { about, count, flag, type Infer, text, texts } from '../base/data/schema
 import { type MissingFiles, missingPath } from '../namespace/api/missing-files.js';
 
 export const pointReportSchema = v.object({
-  point: about("Its number in a store, or the name of its snapshot in the other machine's pool.", text),
+  point: about("Its number in a repository, or the name of its snapshot in the other machine's pool.", text),
   state: about('The id of the state of the tree, which is the same wherever that is kept.', text),
   at: about("The time of the sender's snapshot.", count),
-  bytes: about('The sum of the sizes of the files. Only a store knows this and the next two.', v.nullable(count)),
+  bytes: about('The sum of the sizes of the files. Only a repository knows this and the next two.', v.nullable(count)),
   added_bytes: v.nullable(count),
   files: v.nullable(count),
-  pool: about('The id of the pool that has written it to a store.', v.optional(v.nullable(text))),
+  pool: about('The id of the pool that has written it to a repository.', v.optional(v.nullable(text))),
   damaged: about("Whether the backup's last check has found it incomplete.", v.optional(flag)),
 });
 export type PointReport = Infer<typeof pointReportSchema>;

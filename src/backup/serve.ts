@@ -1,5 +1,5 @@
 /**
- * The serving end of a session over ssh, which `ostraka backup serve` connects to the daemon. ../../replication/ssh/README.md describes the
+ * The serving end of a session over ssh, which `ostraka backup serve` connects to the daemon. ssh/README.md describes the
  * protocol. A confined session trusts nothing that the source says: it only adds states below its directory, and reads them.
  */
 import { Buffer } from 'node:buffer';
@@ -207,7 +207,7 @@ export class ServedSession {
     const force = `run the backup with --force${options.confinedTo === undefined ? '' : ', and with a key that has no forced command'}`;
     const isWritable = site.pool.readOnlyReason === undefined && (await site.mirrors.at(stored(path))) === undefined;
     if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id))
-      refuse('ENOTEMPTY', `${shown(path)} is not a replica any more`, `It may have been promoted. To make it one again, ${force}.`);
+      refuse('ENOTEMPTY', `${shown(path)} is not a mirror any more`, `It may have been promoted. To make it one again, ${force}.`);
     if (code !== 'ESTALE' && code !== 'EXDEV' && code !== 'ENOTEMPTY') throw thrown;
     return refuse(code, message, `Give the backup another directory, or ${force}. A snapshot then keeps the present files.`);
   }

@@ -1,4 +1,4 @@
-/** A directory in another machine's pool as the target of a backup. That machine applies `--keep` itself, by its own clock. */
+/** A directory in another machine's pool as the destination of a backup. That machine applies `--keep` itself, by its own clock. */
 import { Buffer } from 'node:buffer';
 import { refuse } from '../base/errors.js';
 import type { FileRange, MissingFile } from '../namespace/api/missing-files.js';

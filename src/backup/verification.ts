@@ -1,4 +1,4 @@
-/** Checks a backup's target, and records what was found. Only this file declares a copy good (I15). */
+/** Checks a backup's destination, and records what was found. Only this file declares a copy good (I15). */
 import { GiB } from '../base/limits.js';
 import type { MissingFiles } from '../namespace/api/missing-files.js';
 import type { ReadRange } from '../namespace/api/mirrors.js';
@@ -25,7 +25,7 @@ export interface NewCopy {
 export class Verification {
   constructor(
     private readonly site: Site,
-    private readonly target: Destination,
+    private readonly destination: Destination,
     /** It follows each `update`. */
     public backup: Backup,
     private readonly save: (fields: Partial<Omit<Backup, 'target'>>) => Promise<void>,
@@ -57,19 +57,19 @@ export class Verification {
 
   /** Records that points have gone. */
   async afterExpiry(): Promise<void> {
-    const [findings, { damage }] = [await this.target.findings?.(), this.backup];
+    const [findings, { damage }] = [await this.destination.findings?.(), this.backup];
     if (findings !== undefined) await this.update({ findings, damage: withPoints(damage, findings.damaged.map(String)) });
   }
 
   async #check(how: CheckRequest, readsAll: boolean, fields: Partial<Omit<Backup, 'target'>>, copy?: NewCopy): Promise<Verdict> {
-    const { site, target, backup } = this;
+    const { site, destination, backup } = this;
     const state = copy?.state ?? backup.lastState;
-    const verdict = await target.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
-    const [points, findings, at] = [await target.points(), await target.findings?.(), site.clock.now().seconds];
+    const verdict = await destination.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
+    const [points, findings, at] = [await destination.points(), await destination.findings?.(), site.clock.now().seconds];
     const newest = points.findLast((each) => each.state === state);
     const problems = [...verdict.problems];
-    if (state !== undefined && newest === undefined) problems.unshift('The target lacks the last copy that this backup has made.');
-    if (points.length === 0 || verdict.points === 0) problems.unshift('The target has no point in time.');
+    if (state !== undefined && newest === undefined) problems.unshift('The destination lacks the last copy that this backup has made.');
+    if (points.length === 0 || verdict.points === 0) problems.unshift('The destination has no point in time.');
     const lacks: DamagedPoint | undefined =
       verdict.damaged.find(({ point }) => point === newest?.point) ??
       (copy?.missing.count && newest ? { point: newest.point, missing: copy.missing, needsWholeCopy: false } : undefined);
@@ -86,7 +86,7 @@ export class Verification {
       ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
       ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
       ...{ findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy },
-      // A store first gets the lost bytes back into their packs, which repairs its older points too. Only a run can do that.
+      // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run can do that.
       ...((copy !== undefined || findings === undefined) && {
         missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },
       }),
@@ -96,7 +96,7 @@ export class Verification {
     return { ...verdict, problems };
   }
 
-  /** A store is checked as a whole. Of another pool's states, only the one that was good when it arrived is known. */
+  /** A repository is checked as a whole. Of another pool's states, only the one that was good when it arrived is known. */
   #olderGood(points: readonly PointReport[], damaged: readonly string[], knowsAll: boolean): PointReport | undefined {
     const isKnown = ({ pool, state }: PointReport): boolean =>
       knowsAll ? pool === this.site.id : state === this.backup.goodState && this.backup.lastGood !== undefined;

@@ -51,8 +51,6 @@ export const READ_GRANULE_BYTES = 256 * KiB;
 export const READ_SEQUENTIAL_SLACK_BYTES = 2 * MiB;
 /** The size of the cache of extent lists. Inline data counts in full. */
 export const EXTENT_CACHE_BYTES_MAX = 4 * MiB;
-/** The inode rows and extents that one reader of a snapshot's tree keeps: those of INODE_CACHE_MAX files, or a file of 80 GiB. */
-export const SNAPSHOT_CACHE_BYTES_MAX = 4 * MiB;
 /** The extents fetched at once for a reader. In a file of full blobs they cover 512 MiB. */
 export const EXTENT_RANGE_ROWS = 64;
 /** The locations that are cached in decoded form, at about 500 bytes each, or twice as much with a chunk table. */
@@ -120,10 +118,6 @@ export const DIRECTORY_DEPTH_MAX = 65_536;
 export const BUCKETS_MAX = 10_000;
 /** The size of a bucket's row. It has room for the CORS rules and tags that Amazon S3 allows. */
 export const BUCKET_SETTINGS_BYTES_MAX = 160 * KiB;
-/** The settings of many buckets together. Without these limits, any user who may create buckets could fill the daemon's heap. */
-export const BUCKET_SETTINGS_CHARS = { ofOwner: 2 * MiB, ofPool: 16 * MiB } as const;
-/** A setting up to this size does not count there, so that an owner at the limit cannot prevent `bucket set --private`. */
-export const SMALL_SETTING_CHARS = 100;
 /** All accounts stay in memory, and a request evaluates every policy of its user and of the user's groups. */
 export const ACCOUNT_LIMITS = {
   users: 10_000,
@@ -151,61 +145,22 @@ export const ACCOUNT_LIMITS = {
 } as const;
 /** The range and the default of a role's longest session. STS issues no shorter or longer one. */
 export const ROLE_SESSION_SECONDS = { min: 900, default: 3600, max: 12 * 3600 } as const;
-/** The content headers, user metadata and tags of one object. */
-export const METADATA_BYTES_MAX = 48 * KiB;
 /** The uploads that collect blobs at one time. More get EAGAIN. */
 export const DRAFTS_MAX = 256;
-/** Their buffers take as much memory as this many full blobs. Beyond that, each upload gets an eighth of a blob. */
-export const DRAFT_BLOBS_IN_MEMORY = 12;
-/** An upload bypasses the page cache from the blob with which it reaches this size. It ends with a sync, so the cache only adds a copy. */
-export const OBJECT_DIRECT_BYTES_MIN = 4 * MiB;
-/** A reader of objects holds one piece while its client takes it. Only this many readers get full pieces, and the others small ones. */
-export const OBJECT_FULL_PIECES_MAX = 48;
-export const OBJECT_SMALL_PIECE_BYTES = 64 * KiB;
 /** The reads that one range of an object has in flight when it bypasses the cache. Each may be a whole blob. */
 export const DIRECT_READS_MAX = 8;
-/** The extents that a reader of an object pins in advance, at about 100 bytes each. As full blobs they cover 64 GiB. */
-export const OBJECT_EXTENTS_MAX = 8192;
 /** Another node reads an extent of at least this size by itself. Smaller ones would each cost it two round trips. */
 export const LOCATED_BYTES_MIN = 128 * KiB;
-/** The inline data among those extents. */
-export const OBJECT_INLINE_BYTES_MAX = 1 * MiB;
-/** The parts that one transaction removes. Each may drop CHANGE_STEP_ROWS extents. */
-export const PARTS_REMOVED_AT_A_TIME = 32;
 
 /** The snapshots of a pool. All rows stay in memory, and a read of the oldest may have to look at the saved ranges of each. */
 export const SNAPSHOTS_MAX = 4096;
-/** If the data of a deleted snapshot cannot be released, that is tried again after this time. */
-export const SNAPSHOT_RETRY_MS = 60_000;
 /** The contents for which it is remembered which snapshots show them. */
 export const VIEWED_CONTENTS_MAX = 4096;
-/** The blobs that are counted at one time for the space that a snapshot holds. The files of one pack are close together. */
-export const FREED_BLOBS_MAX = 65_536;
-/** The directories whose names a diff remembers. */
-export const PATH_DIRECTORIES_MAX = 16_384;
 /** The directories that are remembered to hold no locked file with several names, between the search for one and their renames. */
 export const SEARCHED_DIRECTORIES_MAX = 1024;
 
-/** The renames that a diff keeps in memory to order them, at about 500 bytes each. Further ones are listed as removed and added. */
-export const DIFF_MOVES_MAX = 262_144;
-/** The changed files whose names one search of all entries finds, at about 40 bytes each. */
-export const DIFF_SEARCHED_FILES_MAX = 262_144;
-/** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */
-export const RESTORED_LINKS_MAX = 1_048_576;
-/** The changed names that a rollback holds in memory, at about 100 bytes each. Beyond this, it compares entire directories. */
-export const ROLLBACK_NAMES_MAX = 262_144;
-
-/** The new files in versioned buckets that are remembered as possibly temporary. A file that was forgotten leaves one more version. */
-export const NEW_FILES_MAX = 16_384;
-/** How often a file is copied for one transaction that must keep its version. Each further copy needs a concurrent change of the file. */
-export const VERSION_COPY_ATTEMPTS_MAX = 64;
 /** The longest default retention, as in Amazon S3. */
 export const DEFAULT_RETENTION_MAX = { days: 36_500, years: 100 } as const;
-
-/** A key moves from `.s3-keys` this long after the mount has freed its path. A program that replaces a file has reused the name by then. */
-export const KEY_MOVE_DELAY_MS = 1000;
-/** The removed names that wait for that. After more removals, all escaped keys are tried. */
-export const FREED_NAMES_MAX = 4096;
 
 /** The inodes of which it is remembered whether they lie in a mirror. Any other costs a read for each directory above it. */
 export const MIRROR_MEMBERS_MAX = 16_384;
@@ -220,83 +175,14 @@ export const CONVERT_BLOBS_MAX = 8192;
 export const CONVERT_EXTENTS_MAX = 32_768;
 /** The extents that a conversion reads at a time. Inline ones have up to 128 KiB each. */
 export const CONVERT_SCAN_ROWS = 128;
-/** A conversion stops when less than this share of a class's capacity is free, so that it does not take the last room from writers. */
-export const CONVERT_FREE_SHARE = 0.02;
 
 /** Deduplication divides a full blob into this many chunks, of 1 MiB each. Smaller ones would fragment files and enlarge the table. */
 export const DEDUP_CHUNKS_PER_BLOB = 8;
-/** A part of a chunk is skipped if hashing the whole chunk would read more than this many times its size. */
-export const DEDUP_READ_FACTOR_MAX = 64;
-/** A blob is replaced if this share of its used bytes is stored elsewhere too. The rest must be written again. */
-export const DEDUP_SHARE_MIN = 0.1;
 /** A blob with this many references gains no more, so that a repack or a conversion can hold all its extents in memory. */
 export const DEDUP_REFERENCES_MAX = CONVERT_EXTENTS_MAX - 2 * PACK_EXTENTS_MAX;
-/** The size of the blobs that wait for the pack of their unique data. The longer they wait, the more of their extents change. */
-export const DEDUP_WAITING_BYTES_MAX = 64 * MiB;
-/** The entries in each cache of a run. */
-export const DEDUP_CACHE_MAX = 4096;
-/** The shards of a blob are verified again after this time, before more data shares it. */
-export const DEDUP_VERIFIED_MS = 600_000;
-/** The table of hashes is swept when this share of the examined blobs is gone. */
-export const DEDUP_STALE_SHARE = 0.25;
-/** The shared blobs that are counted at one time for the saving, at about 100 bytes each. */
-export const DEDUP_COUNTED_BLOBS_MAX = 65_536;
 
-/** The mirrors of a pool. All rows stay in memory. */
-export const MIRRORS_MAX = 1000;
-
-/** The transfers that a pool receives at one time. Each holds two blobs in memory. */
-export const RECEIVERS_MAX = 4;
-
-/** A receiver leaves this many of SNAPSHOTS_MAX to the operator and the schedule. */
-export const SNAPSHOTS_FOR_OWN_USE = 256;
-
-/** Received changes that could not be applied, as on a full pool, are tried again after this time. */
-export const APPLY_RETRY_MS = 5000;
-
-/** A sender reads ahead until it holds this much data, or this many batches. */
-export const SEND_AHEAD_BYTES_MAX = 4 * MiB;
-export const SEND_AHEAD_BATCHES_MAX = 8;
-
-/** The stored ranges that a sender remembers, at about 50 bytes each. They describe 2 TiB of large files, or half a million small ones. */
-export const SENT_RANGES_MAX = 2 ** 20;
-/** The chunks that a receiver remembers, at 16 bytes each. They describe 4 TiB of large files, or two million small ones. */
-export const SPOOLED_CHUNKS_MAX = 2 ** 22;
-/** The least size of a range that those tables take while they are half empty, and when they are nearly full. */
-export const SHARED_BYTES_MIN = 512;
-export const SHARED_BYTES_MAX = 1 * MiB;
-/** The blobs that an incremental sender looks for in its base, at about 100 bytes each. */
-export const BASE_SEARCH_BLOBS_MAX = 2 ** 18;
-/** Scanning an extent takes about as long as sending this many bytes. A search may always cost as much as sending the second amount. */
-export const BASE_SEARCH_ROW_BYTES = 128;
-export const BASE_SEARCH_BYTES_MIN = 2 * MiB;
-
-/** The concurrent reads of all senders. */
-export const SEND_READS_MAX = 8;
-
-/** The most empty directories that are removed with their bucket. They go in one transaction, which holds up all other changes. */
-export const EMPTY_DIRECTORIES_MAX = 1000;
-
-/** The blobs in one request to a lender. Each may add a location to its transaction, and the widest take about a kilobyte. */
-export const LOAN_STEP_BLOBS = 256;
-/** How often a partition returns unused loans. It only delays the freeing of space. */
-export const LOAN_ROUND_MS = 1000;
-/** How often a borrower asks its lenders for lost blobs. Each answer takes a pass over the endangered blobs. */
-export const LOAN_POLL_MS = 60_000;
 /** The lost loans that are handled at a time, in one transaction. More appear when these are repaired or given up. */
 export const LOST_LOANS_MAX = 1000;
-/** A move and a copy to a replication target look this often whether the other has finished with a key. */
-export const FROZEN_POLL_MS = 20;
-/** In the size of a step of a move, this much data, which has four extents, counts like a file. An upload counts like many files. */
-export const MOVE_WEIGHT_BYTES = 32 * MiB;
-export const MOVE_UPLOAD_WEIGHT = 20;
-/** One message of a move has at most this many records, and ends after this many bytes of inline data and attributes. */
-export const MOVE_BATCH_RECORDS = 2048;
-export const MOVE_BATCH_BYTES = 1 * MiB;
-/** The middle of a range is found among this many evenly spaced keys, or at least half as many. */
-export const MIDDLE_SAMPLES = 1024;
-/** The files that one transaction removes after they have moved. */
-export const MOVE_REMOVALS = 64;
 
 /** The most lost blobs whose files are named. A longer list would be of no use. */
 export const LOST_BLOBS_MAX = 1024 * KiB;

@@ -15,13 +15,8 @@ import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../namespace/api/object-store.js';
 import { REPLICATION_SETTING } from '../namespace/api/outbox.js';
-import {
-  BUCKET_SETTINGS_BYTES_MAX,
-  BUCKET_SETTINGS_CHARS,
-  BUCKETS_MAX,
-  EMPTY_DIRECTORIES_MAX,
-  SMALL_SETTING_CHARS,
-} from '../namespace/limits.js';
+import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../namespace/limits.js';
+import { BUCKET_SETTINGS_CHARS, EMPTY_DIRECTORIES_MAX, SMALL_SETTING_CHARS } from './limits.js';
 import { mayRemoveDirectory } from '../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';

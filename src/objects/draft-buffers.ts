@@ -7,7 +7,8 @@ import { BufferPool, type BufferMemory } from '../base/data/buffers.js';
 import { OwnCounts, type Counts } from '../base/data/counts.js';
 import { refuse } from '../base/errors.js';
 import { must } from '../base/assert.js';
-import { DRAFT_BLOBS_IN_MEMORY, DRAFTS_MAX } from '../namespace/limits.js';
+import { DRAFT_BLOBS_IN_MEMORY } from './limits.js';
+import { DRAFTS_MAX } from '../namespace/limits.js';
 
 /** Each size is this fraction of a full blob. */
 const FRACTIONS = [8, 4, 2, 1];

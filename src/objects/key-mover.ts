@@ -9,7 +9,7 @@ import { asOperatingError, ignoreFailure, type ErrnoName } from '../base/errors.
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
-import { FREED_NAMES_MAX, KEY_MOVE_DELAY_MS } from '../namespace/limits.js';
+import { FREED_NAMES_MAX, KEY_MOVE_DELAY_MS } from './limits.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import { direntName } from '../namespace/transactions/metadata-transaction.js';
 import { placeOf } from './key-places.js';

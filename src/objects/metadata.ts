@@ -8,7 +8,7 @@ import { decodeBytes, encodeBytes } from '../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../index/schema/inode-row.js';
 import { parseXattrKey, xattrKey, xattrRange } from '../index/schema/tables.js';
 import { ACL_ENTRY, ObjectError, S3_ACL_XATTR, type Metadata } from '../namespace/api/object-store.js';
-import { METADATA_BYTES_MAX } from '../namespace/limits.js';
+import { METADATA_BYTES_MAX } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 
 const PREFIX = 'user.s3.';

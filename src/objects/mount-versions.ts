@@ -19,7 +19,7 @@ import { sameTime } from '../namespace/api/file-clock.js';
 import { isDirectory, isRegular, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
-import { NEW_FILES_MAX, VERSION_COPY_ATTEMPTS_MAX } from '../namespace/limits.js';
+import { NEW_FILES_MAX, VERSION_COPY_ATTEMPTS_MAX } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
 import { fileOfDirectory, isKept, newestOlder, putVersion, type History, type KeyChange } from './history.js';

@@ -33,7 +33,7 @@ import { toMs } from '../namespace/api/locks.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import { ObjectError } from '../namespace/api/object-store.js';
 import type * as api from '../namespace/api/object-store.js';
-import { PARTS_REMOVED_AT_A_TIME } from '../namespace/limits.js';
+import { PARTS_REMOVED_AT_A_TIME } from './limits.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import type { Directories } from '../namespace/tree/directories.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';

@@ -21,13 +21,8 @@ import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectRange, type O
 import { extentOfRow } from '../namespace/content/content.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
 import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
-import {
-  OBJECT_EXTENTS_MAX,
-  OBJECT_INLINE_BYTES_MAX,
-  READ_AHEAD_EXTENTS,
-  OBJECT_FULL_PIECES_MAX,
-  OBJECT_SMALL_PIECE_BYTES,
-} from '../namespace/limits.js';
+import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from './limits.js';
+import { READ_AHEAD_EXTENTS } from '../namespace/limits.js';
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
 import { BlobGone, type Fetched, type Fetcher } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';

@@ -191,8 +191,8 @@ t.test("the error quotes a login script's text", async (t) => {
 t.test('a check does not pass a directory that has snapshots, but has received nothing', async (t) => {
   const { nas, vault } = await pair(t);
   const check = () => nas.perform(undefined, (work) => nas.check('b', { latest: false, quick: false }, work));
-  t.same((await check()).problems, ['The target has no point in time.']);
+  t.same((await check()).problems, ['The destination has no point in time.']);
   await vault.pool.namespace.mkdir(ROOT, 'copy', 0o755, root);
   await vault.pool.namespace.snapshots.create('own');
-  t.has(await check(), { points: 0, read_bytes: 0, problems: ['The target has no point in time.'] });
+  t.has(await check(), { points: 0, read_bytes: 0, problems: ['The destination has no point in time.'] });
 });

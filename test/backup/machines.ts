@@ -12,7 +12,7 @@ import type { Definer } from '../../src/backup/restored-definitions.js';
 import type { RunResult } from '../../src/backup/results.js';
 import { ServedSession, type ServeOptions } from '../../src/backup/serve.js';
 import { SshDestination } from '../../src/backup/ssh-destination.js';
-import { storeOptions, RepositoryDestination } from '../../src/backup/repository-destination.js';
+import { repositoryOptions, RepositoryDestination } from '../../src/backup/repository-destination.js';
 import type { Destination, DestinationOptions } from '../../src/backup/destination.js';
 import { parseAccess } from '../../src/targets/access.js';
 import { TargetService } from '../../src/targets/target-service.js';
@@ -96,7 +96,7 @@ export class Machine extends BackupService {
   ) {
     if (access.address === STORE) {
       const options = { ...work, random: this.site.random, limit };
-      const store = await must(this.world.store, 'a store').open(storeOptions(access, options));
+      const store = await must(this.world.store, 'a store').open(repositoryOptions(access, options));
       return use(new RepositoryDestination(store, options)).finally(() => store.close());
     }
     const address = parseSshAddress(access.address);

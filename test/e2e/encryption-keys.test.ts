@@ -214,9 +214,9 @@ t.test('keys change without two disks, and survive new disks and a recovery', { 
   await mkdir(pool.scratch('disk'), { recursive: true });
   await pool.ostraka(['disk', 'add', name, pool.scratch('disk')]);
   await pool.ostraka(['heal', name]);
-  await pool.ostraka(['index', 'snapshot', name]);
+  await pool.ostraka(['index', 'backup', name]);
   for (const disk of [...pool.disks, pool.scratch('disk')]) await rm(join(disk, 'quorum'), { recursive: true, force: true });
-  await pool.ostraka(['recover', name, '--from-snapshot', 'latest', '--yes']);
+  await pool.ostraka(['recover', name, '--from-index-backup', 'latest', '--yes']);
   t.equal(await states(), 'ccccccc');
   await pool.mount();
   t.equal(await readFile(pool.at('file'), 'utf8'), 'content');

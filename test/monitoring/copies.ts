@@ -1,4 +1,4 @@
-/** Reports of backups and replicas in each state, for the tests of what shows them. */
+/** Reports of backups and mirrors in each state, for the tests of what shows them. */
 import type { BackupReport, MirrorReport } from '../../src/backup/backup-report.js';
 
 /** @param now seconds since 1970 */

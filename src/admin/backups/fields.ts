@@ -5,7 +5,7 @@ import { refuse } from '../../base/errors.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { credentialsSchema } from '../../backup/definitions.js';
 import { isValidDestination } from '../../backup/open-destination.js';
-import { storeKeySchema } from '../../backup/repository/api.js';
+import { repositoryKeySchema } from '../../backup/repository/api.js';
 import type { Host } from '../api/host.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
@@ -25,8 +25,8 @@ export const credentials = about(
   v.optional(credentialsSchema),
 );
 export const key = about(
-  'What opens a store. The command derives it from the header and the key of the backup.',
-  v.optional(storeKeySchema),
+  'What opens a repository. The command derives it from the header and the key of the backup.',
+  v.optional(repositoryKeySchema),
 );
 export const limit = about('In bytes for each second.', v.optional(integer(RATE_LIMIT_MIN)));
 export const path = about('A path from the root of the pool.', v.pipe(text, v.maxLength(4096)));

@@ -22,8 +22,8 @@ export const keyOperations = [
       const { key } = target;
       refuseSealed(target);
       if (key?.master === undefined) return recoveryOf(host, backup);
-      const { optionsOf, readCurrentSlot } = await import('./store-access.js');
-      // Another pool may have changed the key, so the pool's own copy serves only while the store is away.
+      const { optionsOf, readCurrentSlot } = await import('./repository-access.js');
+      // Another pool may have changed the key, so the pool's own copy serves only while the repository is away.
       const slot = await host.backups
         .perform(connection, (work) => readCurrentSlot(optionsOf(host, target, work), key))
         .catch((thrown: unknown) => {
@@ -36,7 +36,7 @@ export const keyOperations = [
   }),
   operation({
     name: 'backup-change-key',
-    summary: "Replace the key that opens a backup's store",
+    summary: "Replace the key that opens a backup's repository",
     access: 'named',
     changes: true,
     request: { name: text, slotKey: about('The command derives it from the new key.', slotKeySchema) },
@@ -47,7 +47,7 @@ export const keyOperations = [
     audit: { fields: ['name'], answer: ['old_key_opens'] },
     async run(host, { name, slotKey }, { connection }) {
       const { backups } = host;
-      const { changeRepositoryKey, optionsOf } = await import('./store-access.js');
+      const { changeRepositoryKey, optionsOf } = await import('./repository-access.js');
       needWritable(host);
       return backups.perform(connection, (work) =>
         backups.change(name, work, async (backup) => {

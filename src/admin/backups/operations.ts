@@ -21,7 +21,7 @@ const streams = () => import('../../backup/streams.js');
 const definitionOperations = [
   operation({
     name: 'backup-list',
-    summary: 'List the backups and the replicas',
+    summary: 'List the backups and the mirrors',
     access: 'console',
     changes: false,
     request: {},
@@ -32,7 +32,7 @@ const definitionOperations = [
   ...keyOperations,
   operation({
     name: 'backup-remove',
-    summary: 'Remove a backup and its snapshots, and leave its target as it is',
+    summary: 'Remove a backup and its snapshots, and leave its destination as it is',
     access: 'token',
     changes: true,
     request: { name: text, keepSnapshots: off },
@@ -45,7 +45,7 @@ const definitionOperations = [
   }),
   operation({
     name: 'backup-points',
-    summary: "List the points in time at a backup's target, oldest first",
+    summary: "List the points in time at a backup's destination, oldest first",
     access: 'token',
     changes: false,
     request: { name: text, from: about('The number of points to skip.', v.optional(integer(0), 0)) },
@@ -78,7 +78,11 @@ const transferOperations = [
     summary: "Read a backup's copy, to prove that it restores",
     access: 'token',
     changes: true,
-    request: { name: text, latest: about('Checks only the newest point.', off), quick: about('Reads no file data from a store.', off) },
+    request: {
+      name: text,
+      latest: about('Checks only the newest point.', off),
+      quick: about('Reads no file data from a repository.', off),
+    },
     ...transfer,
     audit: { fields: ['name'], answer: ['outcome'] },
     run: (host, { name, ...how }, { connection }) =>
@@ -86,7 +90,7 @@ const transferOperations = [
   }),
   operation({
     name: 'backup-forget',
-    summary: "Remove points in time from a backup's store",
+    summary: "Remove points in time from a backup's repository",
     access: 'named',
     changes: true,
     request: {
@@ -113,7 +117,7 @@ const transferOperations = [
   }),
   operation({
     name: 'backup-promote',
-    summary: 'Make a replica writable',
+    summary: 'Make a mirror writable',
     access: 'token',
     changes: true,
     request: { path },
@@ -178,7 +182,7 @@ const streamOperations = [
   }),
   operation({
     name: 'receive',
-    summary: 'Apply a stream to a replica',
+    summary: 'Apply a stream to a mirror',
     access: 'socket',
     changes: true,
     request: { into: path, force: off, accounts: off, bytes: v.optional(integer(0)) },

@@ -45,7 +45,7 @@ export const restoreOperations = [
             await members.defineClass(wanted);
           });
         },
-        addTarget: (target, json, settings) => host.targets.add(target, parseAccess(json), settings, false),
+        addTarget: (destination, json, settings) => host.targets.add(destination, parseAccess(json), settings, false),
       };
       const options = {
         ...request,
@@ -57,7 +57,7 @@ export const restoreOperations = [
       };
       const { restore } = await import('../../backup/restore.js');
       return TransferTask.begin(host, connection, async (work) => ({
-        received: await backups.readFrom(access, request.limit, work, (target) => restore(backups.site, target, options, work)),
+        received: await backups.readFrom(access, request.limit, work, (destination) => restore(backups.site, destination, options, work)),
       }));
     },
   }),

@@ -1,14 +1,14 @@
-/** The operations that define a backup and prepare its target. */
+/** The operations that define a backup and prepare its destination. */
 import * as v from 'valibot';
 import { about, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { backupReportSchema } from '../../backup/backup-report.js';
 import { keepSchema } from '../../backup/definitions.js';
-import { normaliseDestination, targetsOverlap } from '../../backup/open-destination.js';
+import { normaliseDestination, destinationsOverlap } from '../../backup/open-destination.js';
 import { formatKeep, parseKeep } from '../../backup/retention.js';
 import { isSshAddress } from '../../backup/ssh/address.js';
-import { storeHeaderSchema } from '../../backup/repository/api.js';
+import { repositoryHeaderSchema } from '../../backup/repository/api.js';
 import { always, operation } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
@@ -18,14 +18,14 @@ import { recoveryOf, recoverySchema } from './recovery.js';
 export const setUpOperations = [
   operation({
     name: 'backup-header',
-    summary: "Read the header of a store, from which the command derives the store's key",
+    summary: "Read the header of a repository, from which the command derives the repository's key",
     access: 'named',
     extraScope: directoryScope,
     changes: false,
     discloses: true,
     request: { address, credentials },
     answer: v.object({
-      header: about('It is null if the place is empty, or is a directory that does not exist yet.', v.nullable(storeHeaderSchema)),
+      header: about('It is null if the place is empty, or is a directory that does not exist yet.', v.nullable(repositoryHeaderSchema)),
     }),
     audit: { fields: ['address'], when: always },
     async run(host, request, { connection }) {
@@ -34,7 +34,7 @@ export const setUpOperations = [
       const isDirectory = isDirectoryAddress(access.address);
       if (isDirectory) await backups.perform(connection, ({ signal }) => reachDirectory(host, access.address, signal));
       const header = await backups
-        .perform(connection, (work) => backups.storeHeader(access, work))
+        .perform(connection, (work) => backups.repositoryHeader(access, work))
         .catch((thrown: unknown) => {
           if (!isDirectory || !isErrno(thrown, 'ENXIO')) throw thrown;
           return undefined;
@@ -44,19 +44,19 @@ export const setUpOperations = [
   }),
   operation({
     name: 'backup-add',
-    summary: 'Define a backup, once its target has answered',
+    summary: 'Define a backup, once its destination has answered',
     access: 'named',
     extraScope: directoryScope,
     changes: true,
     request: {
       ...{ name: text, address, key, credentials, limit },
-      header: about('Creates the store with this header.', v.optional(storeHeaderSchema)),
+      header: about('Creates the repository with this header.', v.optional(repositoryHeaderSchema)),
       path: v.optional(path, '/'),
       every: about('In seconds. Without it, the backup runs only on request.', v.optional(integer(1))),
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
       accounts: about('Users, keys and policies are copied too.', off),
-      expireOthers: about('`keep` also applies to the points that other pools have written to the store.', off),
-      parity: about('The parity of new packs in a store, in percent. The default is 5, and 0 is none.', v.optional(integer(0, 50))),
+      expireOthers: about('`keep` also applies to the points that other pools have written to the repository.', off),
+      parity: about('The parity of new packs in a repository, in percent. The default is 5, and 0 is none.', v.optional(integer(0, 50))),
       verifyEvery: about(
         'The seconds in which runs read the whole backup back. The default is 30 days, and 0 is never.',
         v.optional(integer(0)),
@@ -70,21 +70,21 @@ export const setUpOperations = [
     async run(host, request, { connection }) {
       const { backups, pool } = host;
       const { name, header, every, keep, accounts, expireOthers, replace } = request;
-      const target = { address: normaliseDestination(request.address), key: request.key, credentials: request.credentials };
+      const destination = { address: normaliseDestination(request.address), key: request.key, credentials: request.credentials };
       needWritable(host);
-      if (isSshAddress(target.address) && (target.key ?? target.credentials ?? header) !== undefined)
-        refuse('EINVAL', 'only a store has keys');
-      if (isSshAddress(target.address) && request.parity)
-        refuse('EINVAL', 'only a store has parity', 'The other pool has its own code and scrubs.');
-      if (header !== undefined && header.id !== target.key?.store) refuse('EINVAL', 'the key does not belong to the header');
-      const disks = isSshAddress(target.address) ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
-      if (disks.some((disk) => disk.startsWith('s3://') && targetsOverlap(disk, target.address)))
+      if (isSshAddress(destination.address) && (destination.key ?? destination.credentials ?? header) !== undefined)
+        refuse('EINVAL', 'only a repository has keys');
+      if (isSshAddress(destination.address) && request.parity)
+        refuse('EINVAL', 'only a repository has parity', 'The other pool has its own code and scrubs.');
+      if (header !== undefined && header.id !== destination.key?.store) refuse('EINVAL', 'the key does not belong to the header');
+      const disks = isSshAddress(destination.address) ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
+      if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, destination.address)))
         refuse('EINVAL', 'a disk of the pool lies at this address');
       const names = namesOf(request.path);
       if (!(await lookUp(pool, request.path, 'directory')).isDirectory) refuse('ENOTDIR', `${request.path} is not a directory`);
       const settings = {
         name,
-        target,
+        target: destination,
         path: names,
         everySeconds: every,
         // The other machine parses it, and would refuse every run.
@@ -96,9 +96,9 @@ export const setUpOperations = [
         verifySeconds: request.verifyEvery,
       };
       return backups.perform(connection, async (work) => {
-        const { warnings = [], slot } = isSshAddress(target.address)
+        const { warnings = [], slot } = isSshAddress(destination.address)
           ? {}
-          : await (await import('./store-access.js')).examine(host, target, header, work);
+          : await (await import('./repository-access.js')).examine(host, destination, header, work);
         return { ...(await backups.add(settings, header, replace, work)), warnings, recovery: recoveryOf(host, settings, slot) };
       });
     },

@@ -37,17 +37,17 @@ export class BackupCopies {
 
   private constructor(
     private readonly pool: Pool,
-    private readonly target: Destination,
+    private readonly destination: Destination,
     private readonly top: number,
     private readonly points: readonly (PointReport & { readonly snapshot: Snapshot | undefined })[],
     private readonly unverified: boolean,
   ) {}
 
   /** @param path the directory that the backup copies */
-  static async open(pool: Pool, site: Site, target: Destination, path: readonly string[], unverified: boolean): Promise<BackupCopies> {
+  static async open(pool: Pool, site: Site, destination: Destination, path: readonly string[], unverified: boolean): Promise<BackupCopies> {
     const states = new Map((await site.states(path)).map(({ state, snapshot }) => [state.id as string, snapshot]));
-    const points = (await target.points()).map((point) => ({ ...point, snapshot: states.get(point.state) }));
-    return new BackupCopies(pool, target, (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0, points, unverified);
+    const points = (await destination.points()).map((point) => ({ ...point, snapshot: states.get(point.state) }));
+    return new BackupCopies(pool, destination, (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0, points, unverified);
   }
 
   async #nameIn(snapshot: Pick<Snapshot, 'id' | 'full'>, ino: number): Promise<{ name: MissingFile; tree: SavedTree } | undefined> {
@@ -89,7 +89,10 @@ export class BackupCopies {
   ): Promise<(Pick<InodeRow, 'size' | 'mtime' | 'ctime'> & { data: Buffer }) | undefined> {
     const pieces: Buffer[] = [];
     for (let at = start; ; at += FILE_RANGE_BYTES_MAX) {
-      const found = await this.target.readFile(point, { ...name, range: { start: at, end: Math.min(end, at + FILE_RANGE_BYTES_MAX) } });
+      const found = await this.destination.readFile(point, {
+        ...name,
+        range: { start: at, end: Math.min(end, at + FILE_RANGE_BYTES_MAX) },
+      });
       if (found === undefined) return undefined;
       pieces.push(found.data);
       if (at + FILE_RANGE_BYTES_MAX >= end) return { ...found, data: Buffer.concat(pieces) };

@@ -31,8 +31,8 @@ export async function putBackFrom(
   const [before, repairs] = [await measure(), new SharedRepairs(pool)];
   if (before.count > 0) checkDisks(pool.diskSet);
   const { hasUnverified } = await changing(pool, (open) =>
-    backups.readFrom(backup.target, backup.limit, work, async (target) => {
-      const copies = await BackupCopies.open(pool, backups.site, target, backup.path, unverified);
+    backups.readFrom(backup.target, backup.limit, work, async (destination) => {
+      const copies = await BackupCopies.open(pool, backups.site, destination, backup.path, unverified);
       work.gauge.begin('receiving');
       work.gauge.expect({ count: 0, bytes: before.bytes });
       for await (const id of filesWith(pool, await lostNow()))

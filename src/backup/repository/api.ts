@@ -1,9 +1,9 @@
 /**
- * The interface of a backup store: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the format.
+ * The interface of a repository: a prefix of an S3 bucket that holds points in time of a tree. README.md describes the format.
  *
  * An address is that of a disk in a store (../../disk/s3/address.ts). Key derivation blocks the thread, so the work is divided. The daemon
  * reads the header (`readRepositoryHeader`). The command makes or opens a key slot (keys.ts), and gives the daemon only the master key, with
- * which the daemon creates or opens the store (open-repository.ts).
+ * which the daemon creates or opens the repository (open-repository.ts).
  */
 import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
@@ -18,25 +18,25 @@ import type { Incoming, Outgoing, ReadRange } from '../../namespace/api/mirrors.
 import type { Barriers } from '../../namespace/api/restore-plan.js';
 import type { ObjectOptions } from './packs/objects.js';
 
-/** The only object that is not sealed. It holds no secret. A store without slots is not encrypted. */
-export const storeHeaderSchema = v.object({
+/** The only object that is not sealed. It holds no secret. A repository without slots is not encrypted. */
+export const repositoryHeaderSchema = v.object({
   format: v.literal('ostraka-backup'),
   version: integer(1),
   id: uuid,
-  /** Shows whether a master key is this store's, and whether the slots are those that were written. */
+  /** Shows whether a master key is this repository's, and whether the slots are those that were written. */
   keyCheck: macSchema,
   slots: v.pipe(v.array(keySlotSchema), v.maxLength(KEY_SLOTS_MAX)),
 });
-export type RepositoryHeader = Infer<typeof storeHeaderSchema>;
+export type RepositoryHeader = Infer<typeof repositoryHeaderSchema>;
 
-/** What opens a store. `master` is secret, and is absent if the store is not encrypted. */
-export const storeKeySchema = v.object({
+/** What opens a repository. `master` is secret, and is absent if the repository is not encrypted. */
+export const repositoryKeySchema = v.object({
   store: uuid,
   master: v.optional(v.pipe(text, v.regex(/^[0-9a-f]{64}$/))),
   /** The slot of the key that the operator has given, from which a pool can write the header again. */
   slot: v.optional(keySlotSchema),
 });
-export type RepositoryKey = Infer<typeof storeKeySchema>;
+export type RepositoryKey = Infer<typeof repositoryKeySchema>;
 
 export interface RepositoryOptions extends ObjectOptions {
   readonly clock: Clock;
@@ -49,7 +49,7 @@ export interface RepositoryOptions extends ObjectOptions {
 
 /** A point in time. */
 export interface Point {
-  /** It is unique in the store, and higher for a point that was written later. */
+  /** It is unique in the repository, and higher for a point that was written later. */
   readonly number: number;
   readonly state: TreeState;
   /** The pool that sent the tree, and its path there. */
@@ -59,7 +59,7 @@ export interface Point {
   /** The nodes of the tree, and the sum of their sizes. */
   readonly nodes: number;
   readonly bytes: number;
-  /** What the transfer added to the store. */
+  /** What the transfer added to the repository. */
   readonly addedBytes: number;
   readonly isFull: boolean;
   readonly hasAccounts: boolean;
@@ -115,7 +115,7 @@ export interface CheckOptions {
    * begins again.
    */
   readonly share?: number | undefined;
-  /** Reads the files of some points from the pool, by the points' numbers. The check sends again what the store has lost of them. */
+  /** Reads the files of some points from the pool, by the points' numbers. The check sends again what the repository has lost of them. */
   readonly sources?: ReadonlyMap<number, ReadRange> | undefined;
   /** Leaves out the points before this number. */
   readonly onlyFrom?: number | undefined;
@@ -146,8 +146,8 @@ export interface Checked {
 }
 
 /**
- * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full store), EBADMSG for an altered or
- * missing object, and EBUSY if another writer has changed the store meanwhile. `incoming` and `expire` are writers.
+ * The methods throw an OperatingError that names the cause: those of the S3 client (ENOSPC for a full repository), EBADMSG for an altered or
+ * missing object, and EBUSY if another writer has changed the repository meanwhile. `incoming` and `expire` are writers.
  */
 export interface Repository {
   /** The bytes that this instance has sent and fetched. */

@@ -39,7 +39,7 @@ class Suspects {
   }
 }
 
-/** The store's caches must be empty. */
+/** The repository's caches must be empty. */
 export class Check {
   readonly #known: Findings;
   readonly #found: { -readonly [Field in keyof Findings]: Findings[Field] };

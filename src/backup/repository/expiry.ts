@@ -61,7 +61,7 @@ export class Expiry {
     return state;
   }
 
-  /** Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the store is full. */
+  /** Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the repository is full. */
   async #note(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
     const { checkpoint, garbage = 'none', sweptSeconds = 0 } = state.head ?? {};
     const record = { checkpoint: checkpoint && { ...checkpoint, run: undefined }, points: expectedPoints(state), garbage, sweptSeconds };
@@ -74,7 +74,7 @@ export class Expiry {
     }
   }
 
-  /** Returns true if the store was too full to note the removal. */
+  /** Returns true if the repository was too full to note the removal. */
   async #remove(state: LogState, points: readonly Expiring[]): Promise<boolean> {
     const { objects, clock } = this.store;
     const wanted = new Set(

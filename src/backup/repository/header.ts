@@ -1,5 +1,5 @@
 /**
- * Reads, writes and repairs the header of a store. Nothing can be restored without its key slot, so the store has two copies. A change of
+ * Reads, writes and repairs the header of a repository. Nothing can be restored without its key slot, so it has two copies. A change of
  * the key writes the next revision under new names. Anyone who can write to the bucket can add such an object, so none may hide an older one.
  */
 import { Buffer } from 'node:buffer';
@@ -9,7 +9,7 @@ import { integer, text } from '../../base/data/schemas.js';
 import { isErrno } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
 import { checksum } from '../../base/native/checksums.js';
-import { type RepositoryHeader, storeHeaderSchema } from './api.js';
+import { type RepositoryHeader, repositoryHeaderSchema } from './api.js';
 import type { Objects, StoredObject } from './packs/objects.js';
 import type { Sealer } from './packs/sealer.js';
 
@@ -32,7 +32,7 @@ interface Copy {
 }
 
 const digestOf = (line: string): string => checksum(Buffer.from(line)).toString('hex');
-const lineOf = (header: RepositoryHeader): string => JSON.stringify(v.parse(storeHeaderSchema, header));
+const lineOf = (header: RepositoryHeader): string => JSON.stringify(v.parse(repositoryHeaderSchema, header));
 const holds = (copy: Copy, header: RepositoryHeader): boolean =>
   copy.damaged === undefined && copy.header !== undefined && lineOf(copy.header) === lineOf(header);
 
@@ -46,7 +46,7 @@ function copyOf(object: StoredObject, content: Buffer | undefined): Copy {
   const [line = '', digest] = content?.toString().split('\n') ?? [];
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.looseObject({ version: integer(1) })), line);
   if (digest !== digestOf(line) || !parsed.success) return { object, damaged: content };
-  const [header, { version }] = [v.safeParse(storeHeaderSchema, parsed.output), parsed.output];
+  const [header, { version }] = [v.safeParse(repositoryHeaderSchema, parsed.output), parsed.output];
   return { object, version, header: header.success && version <= FORMAT_VERSION ? header.output : undefined };
 }
 

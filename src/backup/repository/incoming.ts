@@ -40,7 +40,7 @@ interface Begun {
   /** The first run whose packs the point may need beside those of its base, and until when the latter are retained. */
   readonly firstRun: number;
   readonly retainedUntilSeconds: number;
-  /** The packs that already had this run's number. Numbers repeat in a store that has returned to an earlier state. */
+  /** The packs that already had this run's number. Numbers repeat in a repository that has returned to an earlier state. */
   readonly foundBytes: number;
 }
 
@@ -349,7 +349,7 @@ class StoreIncoming implements Incoming<Point> {
     return pointOf(this.#last, point);
   }
 
-  /** The store may have returned to an earlier state during the transfer. */
+  /** The repository may have returned to an earlier state during the transfer. */
   async #confirmPacks(): Promise<void> {
     const { objects } = this.store;
     const prefix = runPrefix(this.begun.checkpoint.run);

@@ -1,4 +1,4 @@
-/** Makes and opens the key slot of a backup store. Argon2id blocks the thread, so only a command may call these, never a daemon. */
+/** Makes and opens the key slot of a repository. Argon2id blocks the thread, so only a command may call these, never a daemon. */
 import type { Clock, Random } from '../../base/async/clock.js';
 import { createSlot, openSlots } from '../../base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
@@ -26,10 +26,10 @@ export async function newRepositoryKey(
   return described({ store: id, master: keys.exportMaster().toString('hex'), slot }, [slot]);
 }
 
-/** @throws OperatingError ENOKEY if the store needs a secret; EACCES for a wrong one; EINVAL if the store has no key */
+/** @throws OperatingError ENOKEY if the repository needs a secret; EACCES for a wrong one; EINVAL if the repository has no key */
 export async function unlockRepository({ id, slots }: RepositoryHeader, secret: Secret | undefined): Promise<RepositoryKey> {
   if (slots.length === 0) {
-    // Otherwise someone who can write to the store could replace the header, and receive plaintext or supply forged files.
+    // Otherwise someone who can write to the repository could replace the header, and receive plaintext or supply forged files.
     if (secret !== undefined)
       refuse('EINVAL', 'a key was given, but the backup at this address is not encrypted', 'Check the address, or give no key.');
     return { store: id };

@@ -1,5 +1,5 @@
 /**
- * The numbered records of a store. A record is the manifest of a point, the checkpoint of a transfer, or a note of an expiry. A point exists
+ * The numbered records of a repository. Each is the manifest of a point, the checkpoint of a transfer, or a note of expiry. A point exists
  * for as long as its record does. Of the other records, only the newest counts. Each record is stored twice.
  *
  * A writer may create only the record that follows the last one it has seen, so of two writers one fails. No lock has to time out.

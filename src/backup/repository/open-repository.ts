@@ -1,4 +1,4 @@
-/** Creates and opens backup stores. This is the daemon's half of the work; keys.ts is the command's. */
+/** Creates and opens repositories. This is the daemon's half of the work; keys.ts is the command's. */
 import { ignoreFailure } from '../../base/errors.js';
 import type { KeySlot, SlotKey } from '../../base/crypto/key-slot-format.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
@@ -36,12 +36,12 @@ export function readRepositoryHeader(options: RepositoryOptions, connect: Connec
   return withObjects(options, connect, readHeader);
 }
 
-/** @throws OperatingError EEXIST if the prefix holds another store; ENOTEMPTY if it holds something else */
+/** @throws OperatingError EEXIST if the prefix holds another repository; ENOTEMPTY if it holds something else */
 export function createRepository(options: RepositoryOptions, header: RepositoryHeader, connect: Connect = connectNew): Promise<void> {
   return withObjects(options, connect, (objects) => writeHeader(objects, header));
 }
 
-/** Works like `Repository.risks`, also before the store exists. */
+/** Works like `Repository.risks`, also before the repository exists. */
 export function storeRisks(options: RepositoryOptions): Promise<readonly Risk[]> {
   return withObjects(options, connectStore, (objects) => objects.risks());
 }
@@ -49,7 +49,7 @@ export function storeRisks(options: RepositoryOptions): Promise<readonly Risk[]>
 const partsOf = (objects: Objects, { clock, random, parityPercent }: RepositoryOptions, key: RepositoryKey): RepositoryParts =>
   new RepositoryParts(objects, new Sealer(key, random), clock, random, parityPercent);
 
-/** Returns the slot of the key in force, or undefined if the store is not encrypted. */
+/** Returns the slot of the key in force, or undefined if the repository is not encrypted. */
 export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey): Promise<KeySlot | undefined> {
   return withObjects(options, connectStore, async (objects) => (await headerFor(partsOf(objects, options, key), key)).slots.at(-1));
 }
@@ -65,7 +65,7 @@ export function changeRepositoryKey(
   return withObjects(options, connect, (objects) => changeKey(partsOf(objects, options, key), key, slotKey, record));
 }
 
-/** @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another store than the key's; EACCES for a wrong master key */
+/** @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another repository than the key's; EACCES for a wrong master key */
 export async function openRepository(options: RepositoryOptions, key: RepositoryKey, connect: Connect = connectStore): Promise<Repository> {
   const objects = await Objects.open(await connect(options), options);
   try {

@@ -1,4 +1,4 @@
-/** What a pool can do with the header of a store because it has the master key. */
+/** What a pool can do with the header of a repository because it has the master key. */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { KEY_SLOTS_MAX, type KeySlot, type SlotKey } from '../../base/crypto/key-slot-format.js';
@@ -15,13 +15,13 @@ function headerWith({ sealer }: RepositoryParts, { store }: RepositoryKey, slots
 }
 
 /**
- * Returns the header in force. If the store has lost it, but has points that the key opens, the pool's copy takes its place.
+ * Returns the header in force. If the repository has lost it, but has points that the key opens, the pool's copy takes its place.
  * @throws OperatingError as `openRepository` does
  */
 export async function headerFor(store: RepositoryParts, key: RepositoryKey, needsSlot = true): Promise<RepositoryHeader> {
   const { objects, sealer, log } = store;
   const current = await currentHeader(objects, sealer);
-  // A copy of the store from before a change of the key must not bring the old key back unnoticed.
+  // A copy of the repository from before a change of the key must not bring the old key back unnoticed.
   if (current !== undefined)
     return key.slot !== undefined && key.slot.number > revisionOf(current) ? headerWith(store, key, [key.slot]) : current;
   const slots = key.slot === undefined ? [] : [key.slot];
@@ -59,8 +59,12 @@ export async function changeKey(
   const old = await headerFor(store, key, false);
   await finishKeyChange(store, key, old);
   if (((await readHeader(objects).catch(ignoreFailure))?.slots.length ?? 0) >= KEY_SLOTS_MAX)
-    throw objects.failure('E2BIG', `the store still holds ${KEY_SLOTS_MAX} keys`, 'Wait until their retention ends, or allow deleting.');
-  const keys = new PoolKeys(Buffer.from(must(key.master, 'the store is encrypted'), 'hex'));
+    throw objects.failure(
+      'E2BIG',
+      `the repository still holds ${KEY_SLOTS_MAX} keys`,
+      'Wait until their retention ends, or allow deleting.',
+    );
+  const keys = new PoolKeys(Buffer.from(must(key.master, 'the repository is encrypted'), 'hex'));
   const slot = wrapSlot(store, keys, key.store, { ...slotKey, number: revisionOf(old) + 1, kind: 'key-file' });
   const header = headerWith(store, key, [slot]);
   await repairHeader(objects, header);

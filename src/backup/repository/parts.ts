@@ -1,4 +1,4 @@
-/** The parts of an open store, which its operations share. */
+/** The parts of an open repository, which its operations share. */
 import type { Clock, Random } from '../../base/async/clock.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';

@@ -1,4 +1,4 @@
-/** Converts between `share` changes and pieces. In a store, files that share data simply have rows with the same extents. */
+/** Converts between `share` changes and pieces. In a repository, files that share data simply have rows with the same extents. */
 import { rank } from '../../base/data/sorted.js';
 import type { NodeId, ShareChange } from '../../namespace/api/tree-changes.js';
 import { SentRanges } from '../../history/mirrors/sent-ranges.js';

@@ -69,7 +69,7 @@ function decodeNode(content: Buffer): TreeNode {
   return node;
 }
 
-/** Reads any tree of a store. Its methods throw a DecodeError for a node that is authentic but invalid. */
+/** Reads any tree of a repository. Its methods throw a DecodeError for a node that is authentic but invalid. */
 export class Trees {
   readonly #nodes = new LRUCache<NodeRef, TreeNode>({ maxSize: NODE_CACHE_BYTES });
 

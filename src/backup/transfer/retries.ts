@@ -1,4 +1,4 @@
-/** Paces the attempts with which a transfer outlasts an outage of its target. */
+/** Paces the attempts with which a transfer outlasts an outage of its destination. */
 import type { Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import { OUTAGE_MS_MAX, RETRY_PAUSE_MS_MAX, RETRY_PAUSE_MS_MIN } from '../limits.js';

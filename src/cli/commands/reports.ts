@@ -70,22 +70,22 @@ function backupText({ colours }: Output, backup: BackupReport): string {
   ).join('; ');
 }
 
-function replicaText({ colours }: Output, replica: MirrorReport): string {
-  const { path, state_at: at, failure } = replica;
+function mirrorText({ colours }: Output, mirror: MirrorReport): string {
+  const { path, state_at: at, failure } = mirror;
   return present(
     `${path}: ${at === null ? 'no complete copy yet' : `a copy that was taken ${formatSince(at)}`}`,
-    failure === null ? transferText(replica) : colours.red(`received changes cannot be applied: ${failure}`),
+    failure === null ? transferText(mirror) : colours.red(`received changes cannot be applied: ${failure}`),
   ).join('; ');
 }
 
-/** Prints a line for each backup, replica and target. @param prefix names the partition of a cluster */
+/** Prints a line for each backup, mirror and target. @param prefix names the partition of a cluster */
 export function printCopies(
   output: Output,
   { backups, replicas, targets }: Pick<StatusReport, 'backups' | 'replicas' | 'targets'>,
   prefix = '',
 ): void {
   for (const backup of backups ?? []) output.field('backup', prefix + backupText(output, backup));
-  for (const replica of replicas ?? []) output.field('replica', prefix + replicaText(output, replica));
+  for (const mirror of replicas ?? []) output.field('mirror', prefix + mirrorText(output, mirror));
   for (const target of targets ?? []) output.field('target', `${prefix}${target.name}: ${backlogText(target)}`);
 }
 

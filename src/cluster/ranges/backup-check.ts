@@ -27,11 +27,11 @@ export async function checkBackups({ call }: RangeContext, layout: Layout, move:
         note(`${shown} may lose its directory`, 'Remove a backup whose directory moves, or use --force and remove it afterwards.');
     }
     // The target deletes rows too, if it repeats a step.
-    const replicated = [...ofSource, ...ofTarget].filter(({ hasReplica }) => hasReplica);
-    if (replicated.length > 0 && (await call(range.partition, 'mayBeRetained', { name, span: intersection(range, move) })))
-      for (const { shown } of replicated)
+    const mirrored = [...ofSource, ...ofTarget].filter(({ hasReplica }) => hasReplica);
+    if (mirrored.length > 0 && (await call(range.partition, 'mayBeRetained', { name, span: intersection(range, move) })))
+      for (const { shown } of mirrored)
         note(
-          `${shown} may stop, because its replica refuses to drop files that are retained in compliance mode`,
+          `${shown} may stop, because its mirror refuses to drop files that are retained in compliance mode`,
           'Use --force, run each such backup, and give one that fails a new directory with "ostraka backup add --replace".',
         );
   }

@@ -126,7 +126,7 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
     case TABLES.snapshot:
       return snapshot(key);
     case TABLES.replica:
-      return replica(key);
+      return mirror(key);
     case TABLES.received:
       return dropped(key, 'the snapshot stays, but no later transfer can continue from it');
     case TABLES.binding:
@@ -204,10 +204,10 @@ function snapshot(key: Buffer): Remedy {
 }
 
 /** The directory stays read-only, because it may be a mixture of two states. */
-function replica(key: Buffer): Remedy {
+function mirror(key: Buffer): Remedy {
   const directory = attempt(() => parseNumberKey(key));
   if (directory === undefined) return dropped(key, 'the row is removed, and what its transfer has left is checked next');
-  const repair = `replica ${directory} forgets which state it holds, and may hold a mixture of two; receive a stream with --force`;
+  const repair = `mirror ${directory} forgets which state it holds, and may hold a mixture of two; receive a stream with --force`;
   return rewritten(key, repair, async () => encodeMirror({ directory, adopted: true }));
 }
 

@@ -41,16 +41,16 @@ async function checkMirror(reading: Reading, findings: Findings, mirror: MirrorR
   // The pool discards such a restore by itself.
   if (row === undefined && isStagedRestore(mirror)) return;
   if (row === undefined || (row !== 'damaged' && !isDirectory(row.mode))) {
-    const message = `directory ${ino} is recorded as a replica, but does not exist`;
+    const message = `directory ${ino} is recorded as a mirror, but does not exist`;
     return findings.add('replica-stray', { ino }, message, 'the record is removed', forget(ino));
   }
   if (receipt === undefined || receipt.phase === 'cleaning') return;
   if (isChanging(mirror) && !(await isLive(reading, receipt.before)))
-    findings.add('replica-transfer', { ino }, `replica ${ino} is being changed, but the snapshot of its old state is missing`);
+    findings.add('replica-transfer', { ino }, `mirror ${ino} is being changed, but the snapshot of its old state is missing`);
   if (receipt.phase === 'undoing') return;
   for (const spool of [receipt.records, receipt.data]) {
     if (spool === 0 || (await inodeAt(reading, spool)) !== undefined) continue;
-    const message = `the transfer into replica ${ino} has lost what it received (inode ${spool})`;
+    const message = `the transfer into mirror ${ino} has lost what it received (inode ${spool})`;
     if (isChanging(mirror)) return findings.add('replica-transfer', { ino }, message);
     return findings.add('replica-transfer', { ino }, message, 'the transfer is discarded, and must be sent again', discard(ino, spool));
   }
@@ -101,7 +101,7 @@ async function checkSpools(reading: Reading, findings: Findings, inUse: Readonly
     const row = session === SPOOL_SESSION && !inUse.has(ino) ? await inodeAt(reading, ino) : undefined;
     // The rules for names report the mark of an inode that is missing or has a name.
     if (typeof row !== 'object' || row.links > 0) continue;
-    const message = `inode ${ino} holds ${plural(row.allocatedBytes, 'byte')} of a transfer that no replica is receiving`;
+    const message = `inode ${ino} holds ${plural(row.allocatedBytes, 'byte')} of a transfer that no mirror is receiving`;
     findings.add('spool-stray', { ino }, message, 'the data is freed', async (change) => {
       const now = await change.inode(ino);
       if (now?.links !== 0) return false;

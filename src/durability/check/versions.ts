@@ -36,9 +36,9 @@ export async function checkVersions(reading: Reading, findings: Findings, { dama
   const versioned = new Set<number>();
   for await (const { directory, versioning } of rowsOf(reading, TABLES.bucket, decodeBucket))
     if (versioning !== undefined) versioned.add(directory);
-  // A replica gets the versions of a key one by one.
+  // A mirror gets the versions of a key one by one.
   let isSettled = true;
-  for await (const replica of rowsOf(reading, TABLES.replica, decodeMirror)) isSettled &&= !isChanging(replica);
+  for await (const mirror of rowsOf(reading, TABLES.replica, decodeMirror)) isSettled &&= !isChanging(mirror);
   let previous: VersionRow | undefined;
   for await (const row of rowsOf(reading, TABLES.version, decodeVersion)) {
     await checkVersion(reading, findings, row, versioned.has(row.bucket));

@@ -1,5 +1,5 @@
 /**
- * Verifies the index backups on the disks, and repairs them. A damaged copy is replaced by an intact copy of the same backup. If there is none, a new backup is
+ * Verifies the index backups on the disks, and repairs them. A damaged copy is replaced by an intact one. Without any, a new one is
  * taken and the damaged file, which no recovery could use, is removed.
  */
 import type { Clock } from '../../base/async/clock.js';
@@ -66,9 +66,12 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
       add(afterRepair(outcome, (await verifyCopy(disk, name, options)) ?? { state: 'verified', message: null }, failure));
     } else {
       replacement ??= failureOf(() => takeVerified(writer, options));
-      // A new backup that is taken in the same second at the same position has the same name, and has replaced the file.
+      // A new index backup that is taken in the same second at the same position has the same name, and has replaced the file.
       const failure = (await replacement) ?? (await failureOf(() => removeIfDamaged(disk, name, options)));
-      const replaced: Outcome = { state: 'repaired', message: `${outcome.message ?? ''}; no copy was intact, so a new backup replaces it` };
+      const replaced: Outcome = {
+        state: 'repaired',
+        message: `${outcome.message ?? ''}; no copy was intact, so a new index backup replaces it`,
+      };
       add(failure === undefined ? replaced : afterRepair(outcome, outcome, failure));
     }
   }
@@ -102,7 +105,7 @@ async function takeVerified(writer: BackupWriter, options: BackupAuditOptions): 
   const { name, disks } = await writer.take();
   for (const { disk } of options.disks)
     if (disks.includes(disk.directory) && (await verifyCopy(disk, name, options))?.state !== 'verified')
-      throw new OperatingError('EIO', `the new backup ${name} cannot be read back`, { disk: disk.directory });
+      throw new OperatingError('EIO', `the new index backup ${name} cannot be read back`, { disk: disk.directory });
 }
 
 async function removeIfDamaged(disk: Disk, name: string, options: BackupAuditOptions): Promise<void> {
@@ -110,7 +113,7 @@ async function removeIfDamaged(disk: Disk, name: string, options: BackupAuditOpt
   try {
     await disk.unlink(`${BACKUP_DIRECTORY}/${name}`);
   } catch (error) {
-    // Taking the new backup may have expired it.
+    // Taking the new index backup may have expired it.
     if (!isErrno(error, 'ENOENT')) throw error;
   }
   await disk.syncDirectory(BACKUP_DIRECTORY);

@@ -52,7 +52,7 @@ export async function checkPlace(metadataStore: MetadataStore, shown: string, ne
         'Use another directory, or bring the bucket into one partition with "ostraka bucket move".',
       );
   for (const ino of (await ancestry(metadataStore, nearest.ino)).slice(Number(exists))) {
-    if (mirrors.get(ino) !== undefined) refuse('EROFS', `${shown} lies inside a replica`, 'Receive into another directory.');
+    if (mirrors.get(ino) !== undefined) refuse('EROFS', `${shown} lies inside a mirror`, 'Receive into another directory.');
     const bucket = buckets.get(ino);
     if (bucket?.versioning !== undefined)
       refuse(
@@ -64,7 +64,7 @@ export async function checkPlace(metadataStore: MetadataStore, shown: string, ne
   if (!exists || mirrors.get(nearest.ino) !== undefined) return;
   for (const { directory } of mirrors.all())
     if ((await ancestry(metadataStore, directory)).includes(nearest.ino))
-      refuse('EBUSY', `${shown} contains a replica`, 'Receive into another directory.');
+      refuse('EBUSY', `${shown} contains a mirror`, 'Receive into another directory.');
 }
 
 /** @param top undefined if the directory does not exist */
@@ -87,7 +87,7 @@ export async function admit(metadataStore: MetadataStore, options: ReceiveOption
       `the stream is incremental, and ${shown} does not have its base, ${describe(transfer.base)}`,
       'Send the whole tree first.',
     );
-  if (!adopt && !force) refuse('EROFS', `${shown} is an ordinary directory, which this receiver may not make a replica`);
+  if (!adopt && !force) refuse('EROFS', `${shown} is an ordinary directory, which this receiver may not make a mirror`);
   return { base, discards: force };
 }
 
@@ -105,7 +105,7 @@ function admitToMirror(
   if (base === undefined && (holds.source !== transfer.source || holds.path !== transfer.path))
     throw new OperatingError(
       'EXDEV',
-      `${shown} is a replica of ${holds.path} in the pool ${holds.source}, but the stream is of ${transfer.path} in the pool ${transfer.source}`,
+      `${shown} is a mirror of ${holds.path} in the pool ${holds.source}, but the stream is of ${transfer.path} in the pool ${transfer.source}`,
       {
         hint: 'Receive it into another directory.',
       },

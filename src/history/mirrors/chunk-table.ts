@@ -1,6 +1,7 @@
 /** Maps the hashes of the chunks in a spool to their offsets, in 16 bytes for each. A hash only proposes a chunk. */
 import { checksum } from '../../base/native/checksums.js';
-import { DEDUP_REFERENCES_MAX, SPOOLED_CHUNKS_MAX } from '../../namespace/limits.js';
+import { DEDUP_REFERENCES_MAX } from '../../namespace/limits.js';
+import { SPOOLED_CHUNKS_MAX } from '../limits.js';
 import { isWorthRemembering } from './sent-ranges.js';
 
 /** A full table has chains of 16 chunks. */

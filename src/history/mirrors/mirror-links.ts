@@ -147,7 +147,7 @@ export class MirrorLinks {
     await moveToQuota(this.change, ino, quota).catch((error: unknown) => {
       if (!isErrno(error, 'EXDEV')) throw error;
       throw new OperatingError('EXDEV', 'the stream moves a large directory from one quota to another', {
-        hint: 'Clear the quotas inside the replica, and send again.',
+        hint: 'Clear the quotas inside the mirror, and send again.',
       });
     });
   }

@@ -10,7 +10,7 @@ import type { MissingFiles } from '../../namespace/api/missing-files.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type * as api from '../../namespace/api/mirrors.js';
-import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../../namespace/limits.js';
+import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
@@ -119,7 +119,7 @@ export class PoolMirrors implements api.MirrorStore {
       const { code, message } = (this.#failure = asOperatingError(thrown));
       this.#retryLater();
       throw new OperatingError(code, `the received changes cannot be applied now: ${message}`, {
-        hint: 'The replica shows its old state, and the pool applies them as soon as it can. To discard them, run "ostraka receive POOL --into DIR --abort".',
+        hint: 'The mirror shows its old state, and the pool applies them as soon as it can. To discard them, run "ostraka receive POOL --into DIR --abort".',
       });
     }
   }
@@ -234,7 +234,7 @@ export class PoolMirrors implements api.MirrorStore {
       });
       return true;
     });
-    if (!wasMirror) refuse('EINVAL', `${pathText(path)} is not a replica`, 'Run "ostraka backup list" to see the replicas.');
+    if (!wasMirror) refuse('EINVAL', `${pathText(path)} is not a mirror`, 'Run "ostraka backup list" to see the mirrors.');
     return held;
   }
 

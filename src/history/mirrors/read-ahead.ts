@@ -15,7 +15,7 @@ import {
   type VersionPlace,
 } from '../../namespace/api/tree-changes.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../../namespace/limits.js';
+import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
 import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
 import { type ExtentRead, ExtentReads, isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
 import { IdSet } from '../../base/data/id-set.js';

@@ -65,7 +65,7 @@ export function putMirror(change: MetadataTransaction, { mirrors }: MetadataStor
 
 /** Returns the committed row of a mirror that has a receipt. */
 export function receivingAt({ mirrors }: MetadataStore, directory: Ino): MirrorRow & { readonly receipt: Receipt } {
-  const row = must(mirrors.stored(directory), 'a replica stays while it receives');
+  const row = must(mirrors.stored(directory), 'a mirror stays while it receives');
   return { ...row, receipt: must(row.receipt, 'a receipt stays while it is used') };
 }
 

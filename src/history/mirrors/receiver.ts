@@ -9,7 +9,8 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { Incoming, Received, ReceiveOptions } from '../../namespace/api/mirrors.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { type Change, isSamePosition, type Position, START } from '../../namespace/api/tree-changes.js';
-import { MIRRORS_MAX, SNAPSHOTS_FOR_OWN_USE, SNAPSHOTS_MAX } from '../../namespace/limits.js';
+import { MIRRORS_MAX, SNAPSHOTS_FOR_OWN_USE } from '../limits.js';
+import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { checkName } from '../../namespace/tree/directories.js';
 import { makeDirectory } from '../../namespace/tree/entries.js';
@@ -138,7 +139,7 @@ async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found:
       if (mirror?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
         refuse('EBUSY', `${pathText(options.path)} has just changed`);
       if (mirror === undefined && metadataStore.mirrors.allStored().length >= MIRRORS_MAX)
-        refuse('ENOSPC', `a pool has at most ${MIRRORS_MAX} replicas`);
+        refuse('ENOSPC', `a pool has at most ${MIRRORS_MAX} mirrors`);
       const spool = (await takeSpool(change, parts, options, top)) ?? {
         records: newSpoolFile(change, top),
         data: newSpoolFile(change, top),

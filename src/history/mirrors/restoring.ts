@@ -12,7 +12,7 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import { S3_ACL_XATTR } from '../../namespace/api/object-store.js';
 import { identityOf, type RestorePlan } from '../../namespace/api/restore-plan.js';
 import type { CarriedBucket } from '../../namespace/api/tree-changes.js';
-import { PATH_DIRECTORIES_MAX } from '../../namespace/limits.js';
+import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { toText } from '../../objects/keys.js';
 import { removeGrants } from '../snapshots/restored-buckets.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';

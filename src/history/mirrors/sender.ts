@@ -9,7 +9,7 @@ import { isPresent } from '../../namespace/api/present-files.js';
 import type { PoolOutgoing, ReadRange, SendOptions } from '../../namespace/api/mirrors.js';
 import { type Change, type Position, Resumption } from '../../namespace/api/tree-changes.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../../namespace/limits.js';
+import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { ancestry } from './admission.js';
@@ -210,7 +210,7 @@ async function checkNoMixture({ metadataStore }: SenderParts, top: number): Prom
   if ((await ancestry(metadataStore, top)).includes(changing) || (await ancestry(metadataStore, changing)).includes(top))
     refuse(
       'EBUSY',
-      'a replica in this tree has not finished applying a transfer',
+      'a mirror in this tree has not finished applying a transfer',
       'Send a snapshot of it, and the other directories with --path.',
     );
 }

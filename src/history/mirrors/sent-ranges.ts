@@ -1,9 +1,9 @@
 /**
  * Remembers in which file a receiver has each stored range, so that a sender can refer to that file. The ranges lie in containers that never
- * change: the blobs of a pool, or the packs of a store.
+ * change: the blobs of a pool, or the packs of a repository.
  */
 import type { NodeId } from '../../namespace/api/tree-changes.js';
-import { SENT_RANGES_MAX, SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../../namespace/limits.js';
+import { SENT_RANGES_MAX, SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 
 /** A range is its start and end in the container, its node, and its offset in that node. */
 const FIELDS = 4;

@@ -7,7 +7,7 @@ import { extentKey, referencesKey } from '../../index/schema/tables.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { SHARE_PATH_BYTES_MAX, type ShareChange, type TreePath } from '../../namespace/api/tree-changes.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { BASE_SEARCH_BLOBS_MAX, BASE_SEARCH_BYTES_MIN, BASE_SEARCH_ROW_BYTES } from '../../namespace/limits.js';
+import { BASE_SEARCH_BLOBS_MAX, BASE_SEARCH_BYTES_MIN, BASE_SEARCH_ROW_BYTES } from '../limits.js';
 import { type BlobUser, blobUserOf, referencesTo } from '../../namespace/packing/blob-users.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';

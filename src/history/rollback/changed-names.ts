@@ -7,7 +7,7 @@ import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-ro
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { DIFF_SEARCHED_FILES_MAX, ROLLBACK_NAMES_MAX } from '../../namespace/limits.js';
+import { DIFF_SEARCHED_FILES_MAX, ROLLBACK_NAMES_MAX } from '../limits.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
 import { hasChanged, type Seen } from '../snapshots/comparison.js';
 import { hintedName } from '../snapshots/moves.js';

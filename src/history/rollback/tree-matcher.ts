@@ -11,7 +11,7 @@ import { hasName, type InodeRow, changedInode } from '../../index/schema/inode-r
 import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { RESTORED_LINKS_MAX } from '../../namespace/limits.js';
+import { RESTORED_LINKS_MAX } from '../limits.js';
 import type { Path } from '../snapshots/restore-run.js';
 import type { StatePaths } from '../snapshots/state-paths.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -151,8 +151,8 @@ export class TreeMatcher {
 
   /** The directory is reported in the second pass, which reaches it once. */
   #spare({ path }: Place, row: InodeRow | undefined): false {
-    const isReplica = row !== undefined && this.run.parts.metadataStore.mirrors.get(row.ino) !== undefined;
-    const kind = isReplica ? 'a replica, which only its sender changes' : 'a bucket whose keys are or were in another partition';
+    const isMirror = row !== undefined && this.run.parts.metadataStore.mirrors.get(row.ino) !== undefined;
+    const kind = isMirror ? 'a mirror, which only its sender changes' : 'a bucket whose keys are or were in another partition';
     if (!this.#isFirstPass) this.run.omit(path, 'path', `the directory is ${kind}`);
     return false;
   }

@@ -9,7 +9,7 @@ import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { fileType, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Difference } from '../../namespace/api/snapshots.js';
-import { DIFF_SEARCHED_FILES_MAX } from '../../namespace/limits.js';
+import { DIFF_SEARCHED_FILES_MAX } from '../limits.js';
 import { changedKeys } from './changed-keys.js';
 import { hasChanged } from './comparison.js';
 import { lostPath, MoveOrder, type Lines } from './move-order.js';

@@ -13,7 +13,7 @@ import { changeKey, parseChangeKey, parseContentKey } from '../../index/schema/s
 import { extentRange, referencesKey, TABLES } from '../../index/schema/tables.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
 import { savedContent, unsavedIn } from '../../namespace/content/saved-ranges.js';
-import { FREED_BLOBS_MAX } from '../../namespace/limits.js';
+import { FREED_BLOBS_MAX } from '../limits.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
 /** The extents that are examined under the lock at a time. */

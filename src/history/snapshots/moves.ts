@@ -6,7 +6,7 @@ import { LRUCache } from 'lru-cache';
 import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { DIFF_MOVES_MAX, PATH_DIRECTORIES_MAX } from '../../namespace/limits.js';
+import { DIFF_MOVES_MAX, PATH_DIRECTORIES_MAX } from '../limits.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { Entry, Name, StatePaths } from './state-paths.js';
 

@@ -13,7 +13,8 @@ import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type * as api from '../../namespace/api/snapshots.js';
 import type { Space } from '../../namespace/content/space.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
-import { SNAPSHOT_RETRY_MS, SNAPSHOTS_MAX } from '../../namespace/limits.js';
+import { SNAPSHOT_RETRY_MS } from '../limits.js';
+import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { SnapshotSet } from '../../namespace/transactions/snapshot-set.js';
@@ -55,7 +56,7 @@ function checkName(name: string): void {
 /** Abandons the transaction of a snapshot until a mirror has one state again. */
 class MirrorChanging extends OperatingError {
   constructor() {
-    super('EBUSY', 'a replica is applying received changes');
+    super('EBUSY', 'a mirror is applying received changes');
   }
 }
 
@@ -202,7 +203,7 @@ export class PoolSnapshots implements api.SnapshotStore {
         refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}`);
       const { before, reverts, work } = metadataStore.mirrors.changing?.receipt ?? {};
       if (!byReceiver && [before, reverts, work].includes(snapshot.id))
-        refuse('EBUSY', `a replica needs the snapshot "${name}" while it applies received changes`, 'Try again later.');
+        refuse('EBUSY', `a mirror needs the snapshot "${name}" while it applies received changes`, 'Try again later.');
       if (metadataStore.features.has('replicas'))
         for await (const rows of pages(change, tableRange(TABLES.received, CHANGE_STEP_ROWS)))
           for (const { key } of rows) if (parseReceivedKey(key).snapshot === snapshot.id) change.delete(key);

@@ -10,7 +10,7 @@ import { MiB } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { SNAPSHOT_CACHE_BYTES_MAX } from '../../namespace/limits.js';
+import { SNAPSHOT_CACHE_BYTES_MAX } from '../limits.js';
 import { BlobGone, type Fetched } from '../../namespace/read/fetcher.js';
 import { KnownExtents } from '../../namespace/read/manifest.js';
 import {

@@ -21,7 +21,7 @@ import type { Activity } from '../../namespace/api/activity.js';
 import type { Snapshot, SnapshotTree } from '../../namespace/api/snapshots.js';
 import { attributesOf } from '../../namespace/inodes/active-inode.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { SNAPSHOT_CACHE_BYTES_MAX } from '../../namespace/limits.js';
+import { SNAPSHOT_CACHE_BYTES_MAX } from '../limits.js';
 import type { Fetched, Fetcher } from '../../namespace/read/fetcher.js';
 import { PieceFetcher } from '../../namespace/read/pieces.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';

@@ -9,7 +9,8 @@ import { decodeDirent, type DirentRow } from '../../index/schema/dirent-row.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { direntRange, tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { DIRECTORY_DEPTH_MAX, PATH_DIRECTORIES_MAX } from '../../namespace/limits.js';
+import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
+import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { SavedState } from './saved-state.js';
 

@@ -1,4 +1,4 @@
-/** Words the state of backups and replicas. The command, the console and the alerts share this file, so it needs nothing of Node. */
+/** Words the state of backups and mirrors. The command, the console and the alerts share this file, so it needs nothing of Node. */
 import { formatBytes, formatDuration } from '../../base/values/readable.js';
 import type { BackupReport, MirrorReport, TransferProgress } from '../../backup/backup-report.js';
 import { damageRemedy, damageText } from '../../backup/damage-text.js';

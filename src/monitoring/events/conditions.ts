@@ -140,13 +140,13 @@ const BACKUP_TROUBLES = new Map([
   ['backup-damaged', 'is no longer damaged'],
   ['backup-at-risk', 'is no longer known to be at risk'],
 ]);
-const REPLICA_FAILED = 'replica-failed';
+const MIRROR_FAILED = 'replica-failed';
 
 function addCopies(found: Conditions, status: StatusReport, state: EventState, now: number): void {
   const { backups, replicas } = status;
   if (!backups || !replicas) {
     for (const key of Object.keys(state.troubles))
-      if ([...BACKUP_TROUBLES.keys(), REPLICA_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
+      if ([...BACKUP_TROUBLES.keys(), MIRROR_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
     return;
   }
   for (const backup of backups) {
@@ -161,8 +161,8 @@ function addCopies(found: Conditions, status: StatusReport, state: EventState, n
     if (failure !== null) warn('backup-failed', `Backup "${name}" has failed: ${cause}`);
   }
   const stuck = replicas.flatMap(({ path, failure }) => (failure === null ? [] : withoutNames(status, `"${path}": ${failure}`)));
-  const message = `Received changes cannot be applied, so a replica still shows its old state: ${stuck.join('; ')}.`;
-  if (stuck.length > 0) found.set(REPLICA_FAILED, { kind: REPLICA_FAILED, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+  const message = `Received changes cannot be applied, so a mirror still shows its old state: ${stuck.join('; ')}.`;
+  if (stuck.length > 0) found.set(MIRROR_FAILED, { kind: MIRROR_FAILED, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
 }
 
 /** The keys of these troubles continue with a colon and the name of the target. */

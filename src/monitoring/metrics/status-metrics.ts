@@ -131,15 +131,11 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   perBackup('verified_timestamp_seconds', 'When the whole backup was last read back, or 0.', (each) => each.verified_at ?? 0);
   perBackup('running', 'Whether a backup is running.', (each) => each.running !== null);
   perBackup('progress_ratio', 'The part of the present step that is done.', (each) => each.running?.fraction);
-  // The path of a replica is the name of a file, so it cannot be a label.
+  // The path of a mirror is the name of a file, so it cannot be a label.
   const oldest = replicas?.length ? Math.min(...replicas.map((each) => each.state_at ?? 0)) : undefined;
-  scrape.gauge('replicas', 'The number of directories that are replicas.', replicas?.length);
-  scrape.gauge(
-    'replicas_failed',
-    'The replicas whose changes cannot be applied.',
-    replicas?.filter((each) => each.failure !== null).length,
-  );
-  scrape.gauge('replica_oldest_timestamp_seconds', 'The time of the oldest state that a replica shows, or 0.', oldest);
+  scrape.gauge('replicas', 'The number of directories that are mirrors.', replicas?.length);
+  scrape.gauge('replicas_failed', 'The mirrors whose changes cannot be applied.', replicas?.filter((each) => each.failure !== null).length);
+  scrape.gauge('replica_oldest_timestamp_seconds', 'The time of the oldest state that a mirror shows, or 0.', oldest);
 }
 
 function addTargets(scrape: Scrape, { targets }: StatusReport): void {

@@ -1,5 +1,5 @@
 /**
- * Encodes the changes of a tree; ../mirrors/README.md lays out the bytes. The bytes of a `data` change are not part of its record. The
+ * Encodes the changes of a tree; history/mirrors/README.md lays out the bytes. The bytes of a `data` change are not part of its record. The
  * decoder trusts nothing: what it returns is within every limit that does not depend on other changes.
  */
 import { Buffer, isUtf8 } from 'node:buffer';

@@ -3,8 +3,8 @@ import { OperatingError } from '../../base/errors.js';
 
 export class MirrorError extends OperatingError {
   constructor(
-    message = 'a replica is read-only until it is promoted',
-    hint = 'Change the files at their source, or make the replica writable with "ostraka backup promote".',
+    message = 'a mirror is read-only until it is promoted',
+    hint = 'Change the files at their source, or make the mirror writable with "ostraka backup promote".',
   ) {
     super('EROFS', message, { hint });
   }

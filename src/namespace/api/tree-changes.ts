@@ -1,6 +1,6 @@
 /**
  * The changes that turn one state of a tree, the base, into another, the target. They describe files and ranges of bytes, and no blob, code
- * or key. Without a base, they build the whole tree. ../mirrors/README.md gives their order and their encoding.
+ * or key. Without a base, they build the whole tree. history/mirrors/README.md gives their order and their encoding.
  *
  * A node is an inode. Its id is its number in the pool that sends it, and stays the same from one state to the next. Names and keys have one
  * character for each byte.

@@ -14,7 +14,7 @@ export type LockException = 'governance' | 'tags' | 'versioning';
 /**
  * - `layout`: the transaction rewrites extents without changing any content, as the packer does.
  * - `repair`: `check --repair` corrects rows that contradict each other. It discards no data, and has its own rules for locked entries.
- * - `mirror`: the transaction applies received changes to a mirror, and may therefore write there. The sender has enforced the locks.
+ * - `replica`: the transaction applies received changes to a mirror, and may therefore write there. The sender has enforced the locks.
  *   A move between partitions has this exemption too.
  * - `own-key`: the transaction changes a key of a split bucket that belongs to this partition. All locks still apply.
  */

@@ -134,7 +134,7 @@ export class MirrorSet extends ReadOnlyTrees<MirrorRow> {
           this.interrupt(mirror.directory);
         } catch (error) {
           if (!(error instanceof DecodeError)) throw error;
-          damage = `the row of a replica cannot be read: ${error.message}`;
+          damage = `the row of a mirror cannot be read: ${error.message}`;
         }
     return damage;
   }

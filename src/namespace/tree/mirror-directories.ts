@@ -92,6 +92,6 @@ export function readSteadily<T>(
       if (mirrors.transitions === transitions) return result;
       await discard?.(result);
     }
-    throw new ObjectError('ReplicaChanging', 'the replica is being brought up to date', 'Try again in a moment.');
+    throw new ObjectError('ReplicaChanging', 'the mirror is being brought up to date', 'Try again in a moment.');
   })();
 }

@@ -15,7 +15,7 @@ import {
 } from '../../index/schema/outbox-rows.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, VersionId } from '../../namespace/api/object-store.js';
-import { FROZEN_POLL_MS } from '../../namespace/limits.js';
+import { FROZEN_POLL_MS } from '../limits.js';
 import { olderVersion } from '../history.js';
 import { toBytes } from '../keys.js';
 import type { ObjectChanges } from '../object-changes.js';

@@ -7,7 +7,7 @@ import type { BlobId } from '../../base/data/ids.js';
 import type { Loan } from '../../base/data/location.js';
 import { decodeLoan, encodeLoan, usedKey } from '../../index/schema/blob-rows.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
-import { LOAN_STEP_BLOBS } from '../../namespace/limits.js';
+import { LOAN_STEP_BLOBS } from '../limits.js';
 import { readable, type Link, type LoanParts } from './parts.js';
 import type { BlobSource } from '../../storage/api/direct.js';
 

@@ -27,7 +27,7 @@ import { stagedBlobKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 import type { BlobOrigin, Claim, LoanRequest, Statement } from '../../namespace/api/loans.js';
-import { LOAN_STEP_BLOBS } from '../../namespace/limits.js';
+import { LOAN_STEP_BLOBS } from '../limits.js';
 import { borrowedRow } from '../../namespace/transactions/locations.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { readable, requireLoans, type Link, type LoanParts } from './parts.js';

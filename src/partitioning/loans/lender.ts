@@ -17,7 +17,7 @@ import { blobKey, endangeredKey, freeKey, tableRange, TABLES } from '../../index
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { blobEpoch, decodeLocation, encodeLocation } from '../../storage/format/location-codec.js';
 import type { Claim, LoanRequest, LentData } from '../../namespace/api/loans.js';
-import { LOAN_STEP_BLOBS } from '../../namespace/limits.js';
+import { LOAN_STEP_BLOBS } from '../limits.js';
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { readable, requireLoans, type LoanParts } from './parts.js';

@@ -19,7 +19,8 @@ import { blobEpoch, decodeLocation, missingShards } from '../../storage/format/l
 import type { LoanService, Loss } from '../../namespace/api/loans.js';
 import { borrowersOf } from '../../namespace/content/kept-blobs.js';
 import { lostBorrowed } from '../../namespace/content/known-losses.js';
-import { LOAN_STEP_BLOBS, LOST_LOANS_MAX } from '../../namespace/limits.js';
+import { LOAN_STEP_BLOBS } from '../limits.js';
+import { LOST_LOANS_MAX } from '../../namespace/limits.js';
 import type { Borrower } from './borrower.js';
 import { forEachPartition, readable, type Link, type LoanParts } from './parts.js';
 

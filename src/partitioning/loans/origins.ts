@@ -6,7 +6,7 @@ import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { encodeLocation } from '../../storage/format/location-codec.js';
 import type { BlobOrigin } from '../../namespace/api/loans.js';
-import { LOAN_STEP_BLOBS } from '../../namespace/limits.js';
+import { LOAN_STEP_BLOBS } from '../limits.js';
 import type { LoanParts } from './parts.js';
 
 /** A blob whose row is damaged or missing has an origin too, without a hint. @param self the number of this partition */

@@ -10,7 +10,7 @@ import { stagedBlobKey, writeBackKey } from '../../index/schema/tables.js';
 import { encodeNumber, encodeWriteBack } from '../../index/schema/work-rows.js';
 import type { BlobOrigin, Borrowed, HeldBlobs, LoanPeers, Loans, LoanService, Loss } from '../../namespace/api/loans.js';
 import { abortWriteBack } from '../../namespace/content/staged-blobs.js';
-import { LOAN_ROUND_MS, LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../../namespace/limits.js';
+import { LOAN_ROUND_MS, LOAN_STEP_BLOBS, LOAN_POLL_MS } from '../limits.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Borrower } from './borrower.js';
 import { Lender } from './lender.js';

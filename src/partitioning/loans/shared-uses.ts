@@ -6,7 +6,7 @@ import { borrowedIdKey, usedKey } from '../../index/schema/blob-rows.js';
 import { decodeNumber } from '../../index/schema/work-rows.js';
 import type { LoanService } from '../../namespace/api/loans.js';
 import { borrowersOf, usesOf } from '../../namespace/content/kept-blobs.js';
-import { LOAN_POLL_MS } from '../../namespace/limits.js';
+import { LOAN_POLL_MS } from '../limits.js';
 import type { Link, LoanParts } from './parts.js';
 
 export class SharedUses {

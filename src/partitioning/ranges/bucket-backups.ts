@@ -13,7 +13,7 @@ export interface BackupScope {
   readonly name: string;
   readonly path: readonly string[];
   readonly isScheduled: boolean;
-  /** It writes to a mirror in another pool, and not to a store. */
+  /** It writes to a mirror in another pool, and not to a repository. */
   readonly hasReplica: boolean;
 }
 

@@ -56,11 +56,11 @@ export class BucketCopies {
     const { name, directory: top } = given;
     await objects.changes.first('bucket-ranges', async (change) => {
       const isInside = async (ino: number): Promise<boolean> => (await bucketAround(change, metadataStore.buckets, ino))?.name === name;
-      const promote = 'Promote the replica first, with "ostraka backup promote".';
+      const promote = 'Promote the mirror first, with "ostraka backup promote".';
       if (top === ROOT_INO) refuse('EINVAL', `the bucket "${name}" is the root directory of its partition, which cannot move`);
-      if ((await metadataStore.mirrors.around(top)) !== undefined) refuse('EROFS', `the bucket "${name}" lies in a replica`, promote);
+      if ((await metadataStore.mirrors.around(top)) !== undefined) refuse('EROFS', `the bucket "${name}" lies in a mirror`, promote);
       for (const mirror of metadataStore.mirrors.all())
-        if (await isInside(mirror.directory)) refuse('EROFS', `the bucket "${name}" contains a replica`, promote);
+        if (await isInside(mirror.directory)) refuse('EROFS', `the bucket "${name}" contains a mirror`, promote);
       for (const { ino, row } of activeInodes.all())
         if (activeInodes.mayBeDirty(ino) && (await isInside(row.parent)))
           refuse('EBUSY', `a mount has a file of the bucket "${name}" open for writing`, 'Stop the programs that write there.');
@@ -82,7 +82,7 @@ export class BucketCopies {
     const [{ metadataStore, objects }, { partition }] = [this.parts, this];
     if (metadataStore.buckets.size >= BUCKETS_MAX) refuse('ENOSPC', `partition ${partition} has ${BUCKETS_MAX} buckets already`);
     if (metadataStore.buckets.has(ROOT_INO) || metadataStore.isReadOnlyTree(ROOT_INO))
-      refuse('EINVAL', `the root directory of partition ${partition} is a bucket or a replica`);
+      refuse('EINVAL', `the root directory of partition ${partition} is a bucket or a mirror`);
     if (objects.buckets.get(name) !== undefined) refuse('EEXIST', `partition ${partition} has a hidden bucket named "${name}"`);
     if ((await change.dirent(ROOT_INO, name)) !== undefined)
       refuse('EEXIST', `/${name} exists in partition ${partition}`, 'Rename or remove it through a mount of that partition.');

@@ -2,7 +2,7 @@
 import { refuse } from '../../base/errors.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import type { Draft, Owner } from '../../namespace/api/object-store.js';
-import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../../namespace/limits.js';
+import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
 import { ContentDraft, sealed } from '../../objects/content-draft.js';
 import { blobsOf, classNamed, localExtent, type RangeParts } from './parts.js';
 import { bytesOf } from './records.js';

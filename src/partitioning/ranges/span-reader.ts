@@ -14,7 +14,7 @@ import { ACCESS_ACL } from '../../namespace/api/acl.js';
 import type { HeldBlobs } from '../../namespace/api/loans.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../../namespace/limits.js';
+import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
 import { walk } from '../../objects/key-lookup.js';
 import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, toText } from '../../objects/keys.js';
 import { isMetadata } from '../../objects/metadata.js';

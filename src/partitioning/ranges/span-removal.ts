@@ -7,7 +7,7 @@ import { replicationKey } from '../../index/schema/outbox-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { MOVE_REMOVALS } from '../../namespace/limits.js';
+import { MOVE_REMOVALS } from '../limits.js';
 import { deleteVersion } from '../../objects/history.js';
 import { walk } from '../../objects/key-lookup.js';
 import { escapedPathOf } from '../../objects/keys.js';

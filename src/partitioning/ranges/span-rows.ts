@@ -11,7 +11,7 @@ import { TABLES } from '../../index/schema/tables.js';
 import { decodeVersion, type VersionRow } from '../../index/schema/version-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { MIDDLE_SAMPLES, MOVE_UPLOAD_WEIGHT, MOVE_WEIGHT_BYTES } from '../../namespace/limits.js';
+import { MIDDLE_SAMPLES, MOVE_UPLOAD_WEIGHT, MOVE_WEIGHT_BYTES } from '../limits.js';
 import { KeyWalker, type WalkedKey } from '../../objects/key-walker.js';
 import type { RangeParts } from './parts.js';
 

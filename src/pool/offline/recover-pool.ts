@@ -151,7 +151,7 @@ export class Recovery {
   async #resumeSource(): Promise<string> {
     if (!(await exists(this.#activeCopy)))
       throw new OperatingError('EIO', 'a recovery or an import was interrupted, and no copy of its source exists', {
-        hint: 'Give the same file again with --from-snapshot FILE, or restore the newest index backup with --from-snapshot latest.',
+        hint: 'Give the same file again with --from-index-backup FILE, or restore the newest index backup with --from-index-backup latest.',
       });
     this.#path = this.#activeCopy;
     return 'the copy that the interrupted recovery made';
@@ -189,7 +189,7 @@ export class Recovery {
       if (code !== 'EIO' || this.#options.definition.cluster !== undefined) throw error;
       if (source.kind !== 'survivor') return { voters: ['none can be read'], newVoters: true };
       throw new OperatingError('EIO', `no voter is left to recover from: ${asOperatingError(error).message}`, {
-        hint: 'Bring back more disks, or restore the newest index backup with --from-snapshot latest.',
+        hint: 'Bring back more disks, or restore the newest index backup with --from-index-backup latest.',
       });
     }
     try {
@@ -244,7 +244,7 @@ export class Recovery {
     });
   }
 
-  /** Calls `use` with all copies of backups on the disks, newest first. */
+  /** Calls `use` with all copies of index backups on the disks, newest first. */
   async #withBackups<T>(use: (copies: readonly BackupCopy[]) => Promise<T>): Promise<T> {
     this.#options.progress('Looking for the newest index backup on the disks…');
     const diskSet = await this.#disks.open(await this.#disks.membership());
@@ -291,7 +291,7 @@ export class Recovery {
       const from = await this.#stageFirst(copies, warnings);
       if (from !== undefined) return from;
       throw new OperatingError('ENOENT', `no usable index backup is on the disks (${copies.length} found)`, {
-        hint: 'Bring back more disks of the pool, or give a file: --from-snapshot FILE.',
+        hint: 'Bring back more disks of the pool, or give a file: --from-index-backup FILE.',
       });
     });
   }
@@ -302,11 +302,11 @@ export class Recovery {
     if (kind !== 'latest' && kind !== 'file') return [];
     const found: string[] = [];
     if (survivor !== undefined && isLater(survivor, about))
-      found.push('a remaining voter has a newer index; to recover that, leave out --from-snapshot');
+      found.push('a remaining voter has a newer index; to recover that, leave out --from-index-backup');
     if (kind === 'latest') return found;
     const newer = await this.#withBackups(async (copies) => copies.find((copy) => copy.about !== undefined && isLater(copy.about, about)));
     if (newer !== undefined)
-      found.push(`the disks hold the newer index backup ${newer.name}; to recover that, give --from-snapshot latest`);
+      found.push(`the disks hold the newer index backup ${newer.name}; to recover that, give --from-index-backup latest`);
     return found;
   }
 
@@ -336,7 +336,7 @@ export class Recovery {
         path: this.#path,
         hint: isStoreAddress(disk.directory)
           ? 'Free space there.'
-          : `Free space there, or use the backup in place: --from-snapshot ${join(disk.directory, BACKUP_DIRECTORY, name)}`,
+          : `Free space there, or use the index backup in place: --from-index-backup ${join(disk.directory, BACKUP_DIRECTORY, name)}`,
       });
     }
   }

@@ -16,14 +16,14 @@ import { BACKUPS_MAX } from '../limits.js';
 /** The rows of one transaction. A backup's row has a few KiB, and so has that of a key with a policy. */
 const STEP_ROWS = 32;
 
-const targetSchema = v.looseObject({
+const destinationSchema = v.looseObject({
   key: v.optional(v.looseObject({ store: text, master: v.optional(text) })),
   credentials: v.optional(v.unknown()),
 });
-const backupSchema = v.pipe(text, v.parseJson(), v.looseObject({ target: targetSchema }));
+const backupSchema = v.pipe(text, v.parseJson(), v.looseObject({ target: destinationSchema }));
 
-/** Returns a backup's target with its key and credentials in the field `sealed`, or undefined if it has none to seal. */
-export function sealedTarget(target: v.InferOutput<typeof targetSchema>, seal: Sealer): object | undefined {
+/** Returns a backup's destination with its key and credentials in the field `sealed`, or undefined if it has none to seal. */
+export function sealedDestination(target: v.InferOutput<typeof destinationSchema>, seal: Sealer): object | undefined {
   const { key, credentials, ...rest } = target;
   if (key?.master === undefined && credentials === undefined) return undefined;
   const sealed = seal(JSON.stringify({ key, credentials }));
@@ -42,7 +42,7 @@ function sealedValue(row: Row, seal: Sealer): Buffer | undefined {
     const value = decodeSetting(row.value);
     if (row.key.equals(importedAccountsKey())) return value.startsWith(SEALED_MARK) ? undefined : encodeSetting(seal(value));
     const backup = v.safeParse(backupSchema, value);
-    const target = backup.success ? sealedTarget(backup.output.target, seal) : undefined;
+    const target = backup.success ? sealedDestination(backup.output.target, seal) : undefined;
     return backup.success && target !== undefined ? encodeSetting(JSON.stringify({ ...backup.output, target })) : undefined;
   } catch (error) {
     // The check reports a damaged row.

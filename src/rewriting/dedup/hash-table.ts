@@ -7,7 +7,8 @@ import { decodeCopies, encodeCopies, examinedKey, FINISHED, type Copy } from '..
 import { blobKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import type { Row } from '../../index/api/index-store.js';
-import { DEDUP_STALE_SHARE, FRAGMENTS_MIN } from '../../namespace/limits.js';
+import { DEDUP_STALE_SHARE } from '../limits.js';
+import { FRAGMENTS_MIN } from '../../namespace/limits.js';
 import { withCopy } from './copies.js';
 import type { DedupParts } from './parts.js';
 

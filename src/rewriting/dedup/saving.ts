@@ -6,7 +6,8 @@ import type { BlobId } from '../../base/data/ids.js';
 import { contentBytesOf } from '../../base/data/location.js';
 import { pages } from '../../index/kv/pages.js';
 import { referencesKey, tableRange, TABLES } from '../../index/schema/tables.js';
-import { CONVERT_SCAN_ROWS, DEDUP_COUNTED_BLOBS_MAX } from '../../namespace/limits.js';
+import { CONVERT_SCAN_ROWS } from '../../namespace/limits.js';
+import { DEDUP_COUNTED_BLOBS_MAX } from '../limits.js';
 import { blobExtentOf, locationOf, referencesTo } from '../../namespace/packing/blob-users.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 

@@ -1,4 +1,4 @@
-/** The pool's backups, and the replicas that it receives. A pool that has neither shows nothing. */
+/** The pool's backups, and the mirrors that it receives. A pool that has neither shows nothing. */
 import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { BackupReport, MirrorReport } from '../../backup/backup-report.js';
@@ -66,10 +66,10 @@ const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
   { header: 'State', cell: (backup) => <BackupState backup={backup} /> },
 ];
 
-function ReplicaState({ replica }: { readonly replica: MirrorReport }) {
-  const detail = replica.failure ?? transferText(replica);
+function MirrorState({ mirror }: { readonly mirror: MirrorReport }) {
+  const detail = mirror.failure ?? transferText(mirror);
   const [tone, word]: [Tone, string] =
-    replica.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
+    mirror.failure !== null ? ['danger', 'Failed'] : detail === undefined ? ['good', 'Complete'] : ['info', 'Receiving'];
   return (
     <div class="copy-state">
       <Badge tone={tone} dot>
@@ -80,10 +80,10 @@ function ReplicaState({ replica }: { readonly replica: MirrorReport }) {
   );
 }
 
-const REPLICA_COLUMNS: readonly Column<MirrorReport>[] = [
+const MIRROR_COLUMNS: readonly Column<MirrorReport>[] = [
   { header: 'Directory', cell: ({ path }) => <strong class="break">{path}</strong> },
   { header: 'Shows the state of', cell: ({ state_at: at }) => <Ago seconds={at} /> },
-  { header: 'State', cell: (replica) => <ReplicaState replica={replica} /> },
+  { header: 'State', cell: (mirror) => <MirrorState mirror={mirror} /> },
 ];
 
 export function Copies({ status: { backups, replicas } }: { readonly status: StatusReport }) {
@@ -95,8 +95,8 @@ export function Copies({ status: { backups, replicas } }: { readonly status: Sta
         </Card>
       )}
       {replicas && replicas.length > 0 && (
-        <Card title="Replicas" description="These directories are read-only copies from other pools." flush>
-          <Table label="Replicas" columns={REPLICA_COLUMNS} rows={replicas} rowKey={({ path }) => path} />
+        <Card title="Mirrors" description="These directories are read-only copies from other pools." flush>
+          <Table label="Mirrors" columns={MIRROR_COLUMNS} rows={replicas} rowKey={({ path }) => path} />
         </Card>
       )}
     </>

@@ -103,8 +103,8 @@ function adviceOf(status: StatusReport): Advice {
     };
   if (status.replicas?.some(({ failure }) => failure !== null) === true)
     return {
-      headline: 'The pool is healthy, but a replica cannot be brought up to date.',
-      remedy: 'The list of replicas below gives the cause.',
+      headline: 'The pool is healthy, but a mirror cannot be brought up to date.',
+      remedy: 'The list of mirrors below gives the cause.',
       onDisksPage: false,
       isWarning: true,
     };

@@ -7,7 +7,7 @@ import { neededVariables } from '../../../src/admin/backups/recovery.js';
 import { sheetOf } from '../../../src/cli/commands/backups/sheet.js';
 import { serviceWarnings } from '../../../src/cli/commands/backups/warnings.js';
 import { configuredMountpoints } from '../../../src/config/fstab.js';
-import { isValidDestination, normaliseDestination, targetsOverlap } from '../../../src/backup/open-destination.js';
+import { isValidDestination, normaliseDestination, destinationsOverlap } from '../../../src/backup/open-destination.js';
 import { run } from '../../support/run.js';
 
 t.test('the address of a directory', async (t) => {
@@ -18,7 +18,7 @@ t.test('the address of a directory', async (t) => {
   for (const text of ['', 'usb', 'host:/dir', 's3:/bucket/a', 'https://host/a', 'bucket/a?endpoint=http://h', 'file://host/a', '/a\0'])
     t.throws(() => normaliseDestination(text), { code: 'EINVAL' }, JSON.stringify(text));
   t.same(
-    ['/a/b', '/ab', 's3://abc?region=r'].map((other) => targetsOverlap('/a', other)),
+    ['/a/b', '/ab', 's3://abc?region=r'].map((other) => destinationsOverlap('/a', other)),
     [true, false, false],
   );
 });

@@ -1,6 +1,6 @@
 /** Tests the addresses of other pools, the arguments that ssh gets for them, and the errors for its failures. */
 import t from 'tap';
-import { normaliseDestination, targetsOverlap } from '../../../src/backup/open-destination.js';
+import { normaliseDestination, destinationsOverlap } from '../../../src/backup/open-destination.js';
 import { failureOf, sshArguments } from '../../../src/backup/ssh/ssh-program.js';
 import { parseSshAddress } from '../../../src/backup/ssh/address.js';
 
@@ -52,7 +52,7 @@ t.test('a bad address is refused with its cause, and is not repeated', async (t)
 });
 
 t.test('two addresses overlap if one lies inside the other', async (t) => {
-  const overlaps = ['/tank', '/tank/a', '/tank/a/b', '/tank/ab'].map((path) => targetsOverlap('ssh://v/tank/a', `ssh://v${path}`));
+  const overlaps = ['/tank', '/tank/a', '/tank/a/b', '/tank/ab'].map((path) => destinationsOverlap('ssh://v/tank/a', `ssh://v${path}`));
   t.same(overlaps, [true, true, true, false]);
 });
 

@@ -1,6 +1,6 @@
 /**
  * Damages streams from a seed. Damaged bytes must be refused. Changes that were altered before their checksums were computed may be accepted,
- * but must never crash the receiver, break its index, or touch a file outside the replica.
+ * but must never crash the receiver, break its index, or touch a file outside the mirror.
  */
 import assert from 'node:assert/strict';
 import t from 'tap';

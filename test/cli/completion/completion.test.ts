@@ -38,8 +38,8 @@ const REAL: Cases = [
   ['unmount ph', 'photos'],
   ['unmount mn', 'mnt/'],
   ['index import photos exp', 'export.bin'],
-  ['recover photos --from-snapshot lat', 'latest'],
-  ['recover photos --from-snapshot=exp', '--from-snapshot=export.bin'],
+  ['recover photos --from-index-backup lat', 'latest'],
+  ['recover photos --from-index-backup=exp', '--from-index-backup=export.bin'],
   ['settings photos durability=close commit-i', 'commit-interval'],
   ['completion z', 'zsh'],
 ];

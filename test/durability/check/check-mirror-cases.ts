@@ -30,7 +30,7 @@ const isThere =
 export const mirrorCases: readonly Case[] = [
   {
     code: 'replica-stray',
-    name: 'a replica without its directory',
+    name: 'a mirror without its directory',
     break: async (tx) => putMirror(tx, inos.small),
     then: isThere(rows.mirrorKey(inos.small), false),
   },
@@ -45,7 +45,7 @@ export const mirrorCases: readonly Case[] = [
   },
   {
     code: 'replica-transfer',
-    name: 'a changing replica without its old state keeps its spool and its bindings',
+    name: 'a changing mirror without its old state keeps its spool and its bindings',
     break: async (tx) => {
       await makeSpool(tx);
       putMirror(tx, inos.folder, receiptOf({ phase: 'applying', before: 2, data: inos.big }));
@@ -57,7 +57,7 @@ export const mirrorCases: readonly Case[] = [
   { code: 'spool-stray', name: 'a spool without a receipt', break: makeSpool, then: isThere(tables.inodeKey(inos.big), false) },
   {
     code: 'binding-stray',
-    name: 'bindings without a changing replica',
+    name: 'bindings without a changing mirror',
     break: async (tx) => {
       putMirror(tx, inos.folder, receiptOf({}));
       for (let id = 1; id <= 300; id++) tx.put(rows.bindingKey(id, 'base'), encodeNumber(inos.small));
@@ -72,7 +72,7 @@ export const mirrorCases: readonly Case[] = [
   },
   {
     code: 'row-damaged',
-    name: 'a replica whose row is damaged stays a replica',
+    name: 'a mirror whose row is damaged stays a mirror',
     break: async (tx) => {
       await makeSpool(tx);
       tx.put(rows.mirrorKey(inos.folder), Buffer.from([9]));

@@ -99,7 +99,7 @@ export async function checkLife(t: Test, store: TestStore): Promise<void> {
   await pool.unmount();
   for (const folder of ['config', 'state']) await rm(join(pool.root, folder), { recursive: true });
   await pool.ostraka(['import', '--disk', ...[0, 3, 4].map((index) => rig.address(index))]);
-  await rig.run('recover', '--from-snapshot', 'latest', '--yes');
+  await rig.run('recover', '--from-index-backup', 'latest', '--yes');
   await pool.mount();
   t.same(await rig.damagedFiles(), [], 'the stores alone restore the pool');
   await rig.run('disk remove', '4');

@@ -149,10 +149,10 @@ t.test('a transfer that does not follow the present state is refused with its ca
     /^ESTALE: the stream is out of order: it continues from "two".* is at "one"/,
   );
   t.match(await refusalOf(receiveStream(target, first, INTO)), /^EALREADY/);
-  t.match(await refusalOf(receiveStream(target, foreign, INTO)), /^EXDEV: \/copy is a replica of \/ in the pool 0101/);
+  t.match(await refusalOf(receiveStream(target, foreign, INTO)), /^EXDEV: \/copy is a mirror of \/ in the pool 0101/);
   t.match(await refusalOf(receiveStream(target, second, ['other'])), /^ESTALE: the stream is incremental/);
-  t.match(await refusalOf(receiveStream(target, first, [...INTO, 'dir', 'inner'])), /^EROFS: .* lies inside a replica/);
-  t.match(await refusalOf(receiveStream(target, first, [], { force: true })), /^EBUSY: \/ contains a replica/);
+  t.match(await refusalOf(receiveStream(target, first, [...INTO, 'dir', 'inner'])), /^EROFS: .* lies inside a mirror/);
+  t.match(await refusalOf(receiveStream(target, first, [], { force: true })), /^EBUSY: \/ contains a mirror/);
   t.equal(target.log.entries.length, commits);
   t.match(await refusalOf(receiveStream(source, first, ['dir'])), /^ENOTEMPTY/);
   t.match(await refusalOf(receiveStream(source, first, ['a'])), /^ENOTDIR/);
@@ -196,7 +196,7 @@ t.test('changes go back to a directory that is unchanged, and need force otherwi
   t.ok(await namespace.snapshots.tree(kept).lookup(ROOT, 'stray'), 'a snapshot keeps what was discarded');
 });
 
-t.test('a directory that becomes a replica loses no write that was still in memory', async (t) => {
+t.test('a directory that becomes a mirror loses no write that was still in memory', async (t) => {
   const { source, target, namespace, big } = await replicated(t);
   await target.namespace.mirrors.promote(INTO);
   await target.namespace.mkdir(await inoAt(target.namespace, INTO), '.ostraka', 0o755, root);
@@ -287,7 +287,7 @@ t.test('a full pool or quota ends a transfer, which continues once there is room
   t.same([...target.storage.blobs.keys()].sort(), [...(await checkRows(target.index)).blobs].sort(), 'no blob is stranded');
 });
 
-t.test('a snapshot waits for a replica that changes, and a paused application continues in the next daemon', async (t) => {
+t.test('a snapshot waits for a mirror that changes, and a paused application continues in the next daemon', async (t) => {
   const { source, target, namespace, isEqual } = await replicated(t);
   for (let at = 0; at < 1500; at++) await namespace.symlink(ROOT, `link-${at}`, Buffer.from('x'), root);
   await namespace.snapshots.create('two');

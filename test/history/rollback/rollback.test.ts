@@ -149,7 +149,7 @@ void t.test('a pool that is full can be rolled back', async (test) => {
   test.same(await stateOf(pool), before);
 });
 
-void t.test('a replica is left alone, and a path in one is refused', async (test) => {
+void t.test('a mirror is left alone, and a path in one is refused', async (test) => {
   const [source, pool] = [await openPool(test), await openPool(test)];
   await write(source, await mkdir(source, ROOT, 'folder'), 'file');
   await source.namespace.snapshots.create('sent');
@@ -157,12 +157,12 @@ void t.test('a replica is left alone, and a path in one is refused', async (test
   const { snapshot } = await receiveStream(pool, await streamOf(await outgoing(source, 'sent')), ['copies', 'one']);
   await write(pool, await inoAt(pool, 'copies'), 'own');
   test.equal(await codeOf(() => rollBack(pool, snapshot.name, 'copies/one/folder')), 'EROFS');
-  const omissions = ['/copies/one: the directory is a replica, which only its sender changes'];
+  const omissions = ['/copies/one: the directory is a mirror, which only its sender changes'];
   test.has(await rollBack(pool, 's'), { omissions, omitted: 1, failed: 0, removed: 1 });
   test.equal(await read(pool, 'copies/one/folder/file'), 'file');
 });
 
-void t.test('a file that also has a name in a replica stays, and the rest is rolled back', async (test) => {
+void t.test('a file that also has a name in a mirror stays, and the rest is rolled back', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const [own, adopted] = [await mkdir(pool, ROOT, 'own'), await mkdir(pool, ROOT, 'adopted')];
@@ -173,6 +173,6 @@ void t.test('a file that also has a name in a replica stays, and the rest is rol
   await namespace.setattr(shared, { mode: 0o600 }, root);
   await namespace.unlink(own, 'b', root);
   await setMirror(namespace, adopted);
-  test.same((await rollBack(pool, 's', 'own')).failures, ['/own/a: a replica is read-only until it is promoted']);
+  test.same((await rollBack(pool, 's', 'own')).failures, ['/own/a: a mirror is read-only until it is promoted']);
   test.equal(await read(pool, 'own/b'), 'b');
 });

@@ -60,7 +60,7 @@ t.test('the guide leads from a first backup to a restore on a new machine', { sk
   t.same([...(await digests(nas.at('restored'))).values()], [original.get('2024/a.jpg')], 'one file was restored');
   t.equal(await readFile(nas.at('notes.txt'), 'utf8'), 'new\n', 'the change on vault has come back');
   t.same(await digests(vault.at('archive')), await digests(nas.at('2024')));
-  await t.rejects(writeFile(vault.at('photos', 'x'), ''), { code: 'EROFS' }, 'vault has the replica again');
+  await t.rejects(writeFile(vault.at('photos', 'x'), ''), { code: 'EROFS' }, 'vault has the mirror again');
   t.equal(
     printed.match(/a full copy/g)?.length ?? 0,
     printed.match(/"(cloud|vault)".*a full copy/g)?.length ?? 0,

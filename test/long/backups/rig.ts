@@ -20,7 +20,7 @@ import { describeTree, differences } from '../../support/tree.js';
 export const KINDS = ['ssh', 'store'] as const;
 export type Kind = (typeof KINDS)[number];
 
-/** The name of the backup, of the replica's directory, and of the prefix in the store. */
+/** The name of the backup, of the mirror's directory, and of the prefix in the store. */
 export const COPY = 'copy';
 /** The reason to skip a test, or false. */
 export const skip = (await lacking()) || lacksSshd || lacksS3Program('minio');

@@ -51,7 +51,7 @@ t.test('a tree moves to another class while the pool is in use', async (t) => {
   await pool.ostraka(['index', 'export', name, pool.scratch('export')]);
   await pool.unmount();
   for (const disk of disks) await rm(join(disk, QUORUM_DIRECTORY), { recursive: true, force: true });
-  await pool.ostraka(['recover', name, '--from-snapshot', pool.scratch('export'), '--yes']);
+  await pool.ostraka(['recover', name, '--from-index-backup', pool.scratch('export'), '--yes']);
   t.match(JSON.parse(await text('class', 'list', name, '--json')), [
     { name: 'STANDARD', code: '3+1' },
     { name: 'ARCHIVE', disks: 5 },

@@ -28,7 +28,7 @@ t.test('most of a pool is converted, the pool is filled, and its index is lost',
   await pool.unmount();
 
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true });
-  t.match((await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes'])).stdout, 'No file has lost data.');
+  t.match((await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes'])).stdout, 'No file has lost data.');
   await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes']);
   await pool.mount();
   const wrong: string[] = [];

@@ -63,7 +63,7 @@ t.test('a person signs in through a proxy, and the credentials survive a recover
   for (const path of [join(root, 'config'), join(root, 'state'), ...disks.map((disk) => join(disk, 'quorum'))])
     await rm(path, { recursive: true, force: true });
   await pool.ostraka(['import', '--disk', ...disks]);
-  await pool.ostraka(['recover', name, '--from-snapshot', pool.scratch('export'), '--yes']);
+  await pool.ostraka(['recover', name, '--from-index-backup', pool.scratch('export'), '--yes']);
   await pool.ostraka(['s3', 'enable', name, '--listen', '127.0.0.1:0']);
   await s3.start();
   t.same([(await client.send(new ListBucketsCommand({}))).Buckets, (await exchange(s3, idp.idToken)).outcome], [[], 'ok']);

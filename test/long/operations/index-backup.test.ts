@@ -65,12 +65,12 @@ t.test('(f) an index backup restored after all voters were lost', async (t) => {
   t.not(mount.code, 0, 'nothing is left to mount');
   const none = await pool.ostraka(['recover', pool.name], { mayFail: true });
   t.match(none.stderr, /no voter is left to recover from/);
-  const asked = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest'], { mayFail: true });
+  const asked = await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest'], { mayFail: true });
   t.equal(asked.code, 4, asked.stderr);
   t.match(asked.stdout, /The index comes from the index backup INDEX-.*\n(.*\n)*What may be lost:/);
   t.match(asked.stderr, /Nothing was changed/);
   t.same(await voting(pool), [], 'nothing was changed');
-  const done = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes'], { limitMs: 300_000 });
+  const done = await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes'], { limitMs: 300_000 });
   t.match(done.stdout, /can be mounted again/);
   t.match(done.stdout, /1 file has lost data \((1 blob|[2-9] blobs)\); reading it fails with EIO:\n {2}\/doomed\n/);
   t.match(done.stdout, /newer than that index belongs to no file: about (1 blob|[2-9] blobs) \(/);

@@ -131,7 +131,7 @@ await t.test('export, import and recover keep the accounts', async (t) => {
   await pool.ostraka(['index', 'snapshot', pool.name]);
   await pool.unmount();
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true, force: true });
-  await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes']);
+  await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);
   await s3.start();
   t.same(await everything(), before);
   t.match(await pool.json(['check', pool.name]), { total: 0 });

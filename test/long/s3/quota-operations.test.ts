@@ -87,7 +87,7 @@ await t.test('a replica, a restart and a recovery keep the usage right', async (
   await text('index snapshot');
   await pool.unmount();
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true, force: true });
-  await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes']);
+  await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);
   await s3.start();
   t.strictSame(await both(), [3300, 2000]);
   await t.rejects(put('own', 'more', 2000), { name: 'QuotaExceeded' });

@@ -56,7 +56,7 @@ t.test('a key keeps working, and no file has its secret', async (t) => {
   for (const disk of disks.slice(1, 3)) await rm(join(disk, 'ostraka.share'));
   for (const disk of left) await rm(join(disk, 'quorum'), { recursive: true, force: true });
   await pool.ostraka(['import', '--disk', ...left]);
-  await pool.ostraka(['recover', name, '--from-snapshot', exported, '--yes']);
+  await pool.ostraka(['recover', name, '--from-index-backup', exported, '--yes']);
   await serve();
   await expectKey('after a recovery on a new machine, with two disks missing');
   await pool.unmount();

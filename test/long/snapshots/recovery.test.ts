@@ -59,6 +59,6 @@ await t.test('index import', async (test) => {
 
 await t.test('recover after the loss of all voters', async (test) => {
   for (const disk of pool.disks) await rm(join(disk, 'quorum'), { recursive: true, force: true });
-  await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes']);
+  await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);
   await expectEverything(test);
 });

@@ -34,7 +34,7 @@ async function withMirror(test: Test) {
   return { ...pool, above, outside, top, inner, file, shared, other, snapshot, writer };
 }
 
-t.test('every change in a replica fails with EROFS until it is promoted', async (t) => {
+t.test('every change in a mirror fails with EROFS until it is promoted', async (t) => {
   const { namespace, above, outside, top, inner, file, shared, other, snapshot, writer } = await withMirror(t);
   const before = await readLive(namespace);
   const changes: Record<string, () => unknown> = {
@@ -57,8 +57,8 @@ t.test('every change in a replica fails with EROFS until it is promoted', async 
     'link in': () => namespace.link(other, inner, 'new', root),
     'rename out': () => namespace.rename(inner, 'file', outside, 'new', PLAIN),
     'rename in': () => namespace.rename(outside, 'other', top, 'new', PLAIN),
-    'rename of the replica': () => namespace.rename(above, 'top', above, 'new', PLAIN),
-    'exchange with the replica': () => namespace.rename(ROOT, 'outside', above, 'top', { ...PLAIN, exchange: true }),
+    'rename of the mirror': () => namespace.rename(above, 'top', above, 'new', PLAIN),
+    'exchange with the mirror': () => namespace.rename(ROOT, 'outside', above, 'top', { ...PLAIN, exchange: true }),
     setxattr: () => namespace.setxattr(file, 'user.a', Buffer.from('2'), 0, root),
     removexattr: () => namespace.removexattr(file, 'user.a', root),
     'extents alone': () =>
@@ -80,7 +80,7 @@ t.test('every change in a replica fails with EROFS until it is promoted', async 
   await namespace.unlink(inner, 'file');
 });
 
-t.test('an empty replica cannot be removed or replaced', async (t) => {
+t.test('an empty mirror cannot be removed or replaced', async (t) => {
   const { namespace } = await openPool(t);
   await setMirror(namespace, (await namespace.mkdir(ROOT, 'top', 0o755, root)).ino);
   await namespace.mkdir(ROOT, 'other', 0o755, root);
@@ -105,7 +105,7 @@ t.test('the rest of the pool, and the work that changes no file, go on', async (
   await namespace.rename(outside, 'moved', ROOT, 'above', PLAIN);
   const failures: string[] = [];
   await namespace.snapshots.restore(snapshot, ['above'], ['above'], { onFailure: (path) => failures.push(path.join('/')) });
-  t.same(failures, ['above/top'], 'a restore passes the replica');
+  t.same(failures, ['above/top'], 'a restore passes the mirror');
   const lock = { retention: { mode: 'governance', untilMs: toMs(systemClock.now()) + 60_000 } } as const;
   const step = await namespace.locker.continueTree((await namespace.locker.set(above, undefined, lock)).cursor, lock);
   t.same([step.changed, step.refused > 0], [1, true], 'and so does the lock of a tree');
@@ -117,7 +117,7 @@ t.test('the rest of the pool, and the work that changes no file, go on', async (
   t.same((await check({ index: pool.index, clock: systemClock })).findings, []);
 });
 
-t.test('a bucket in a replica keeps its settings, versions and keys', async (t) => {
+t.test('a bucket in a mirror keeps its settings, versions and keys', async (t) => {
   const rig = await BucketRig.open(t);
   const { store, pool } = rig;
   const bucket = await store.buckets.setVersioning(rig.bucket, { state: 'enabled', objectLock: true });

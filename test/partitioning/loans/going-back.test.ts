@@ -9,7 +9,7 @@ import { freeStranded } from '../../../src/durability/space/orphans.js';
 import type { Row } from '../../../src/index/api/index-store.js';
 import type { LoanPeers } from '../../../src/namespace/api/loans.js';
 import { lostBorrowed } from '../../../src/namespace/content/known-losses.js';
-import { LOAN_STEP_BLOBS } from '../../../src/namespace/limits.js';
+import { LOAN_STEP_BLOBS } from '../../../src/partitioning/limits.js';
 import { DurabilityRig } from '../../durability/rig.js';
 import { checkRows } from '../../namespace/check.js';
 import { codeOf, openPool, pattern, ROOT, rowsByTable, writeFile, type Test } from '../../namespace/fixture.js';

@@ -374,6 +374,6 @@ t.test(
     t.match(said.join('\n'), /there is extra data after the export[^]*belongs to another pool/);
     await recovery.forget();
     await run('dd', ['if=/dev/zero', `of=${join(rig.folders.state, 'filler')}`, 'bs=4k'], { mayFail: true });
-    await t.rejects(recovery.plan(), { code: 'ENOSPC', hint: /--from-snapshot .*snapshots\/INDEX-/ });
+    await t.rejects(recovery.plan(), { code: 'ENOSPC', hint: /--from-index-backup .*snapshots\/INDEX-/ });
   },
 );

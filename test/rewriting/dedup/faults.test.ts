@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { check, repair } from '../../../src/durability/check/check.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
-import { DEDUP_VERIFIED_MS } from '../../../src/namespace/limits.js';
+import { DEDUP_VERIFIED_MS } from '../../../src/rewriting/limits.js';
 import { checkRows } from '../../namespace/check.js';
 import { copyFile, inSnapshot, overwrite, storedBytes } from '../classes/fixture.js';
 import { collect, contentOf, damageRow, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../../namespace/fixture.js';

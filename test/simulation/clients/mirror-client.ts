@@ -70,13 +70,13 @@ export class MirrorClient extends Session {
     const { snapshots, metadataStore } = namespace;
     const top = await this.must(() => metadataStore.dirent(this.directory, 'copy'));
     const name = metadataStore.mirrors.get(top?.ino ?? 0)?.holds?.state.name;
-    expect(numberOf(name) >= this.#acknowledged, 'I4 prefix', `the replica has ${name}, but sent-${this.#acknowledged} was acknowledged`);
+    expect(numberOf(name) >= this.#acknowledged, 'I4 prefix', `the mirror has ${name}, but sent-${this.#acknowledged} was acknowledged`);
     if (top === undefined || name === undefined) return;
     const before = snapshots.all().find(({ id }) => id === metadataStore.mirrors.changing?.receipt?.before);
     if (before !== undefined) this.world.count('replicas: compared while they changed');
     const found = await this.must(() => (before === undefined ? readLive(namespace, top.ino) : readTree(snapshots.tree(before), top.ino)));
     const sent = await this.must(async () => readTree(snapshots.tree(must(snapshots.get(name), name)), await inoAt(namespace, FROM)));
-    expect(isDeepStrictEqual(comparable(found), comparable(sent)), 'I3 one swap', `the replica differs from ${name}`);
+    expect(isDeepStrictEqual(comparable(found), comparable(sent)), 'I3 one swap', `the mirror differs from ${name}`);
   }
 
   async removeAll(): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * The objects of a backup store, with or without versions. A backup never overwrites a key, so the oldest version of a key is the true one,
+ * The objects of a repository, with or without versions. A backup never overwrites a key, so the oldest version of a key is the true one,
  * whatever versions and delete markers others have put on top of it.
  */
 import { Buffer } from 'node:buffer';
@@ -13,7 +13,7 @@ import { Retries, type RetryOptions } from '../../transfer/retries.js';
 
 export interface ObjectOptions extends RetryOptions {
   readonly address: string;
-  /** Ends every call on the store with ECANCELED. What was uploaded stays for the next transfer. */
+  /** Ends every call on the repository with ECANCELED. What was uploaded stays for the next transfer. */
   readonly signal?: AbortSignal | undefined;
   /** Is awaited before each piece of an upload or download, and so limits the bandwidth. It must resolve or reject when `signal` aborts. */
   readonly throttle?: ((bytes: number) => Promise<void>) | undefined;
@@ -41,7 +41,7 @@ function mayConcernObject(error: OperatingError): boolean {
 }
 
 export class Objects {
-  /** It is set once the store has proved to be the right one. Before that, a failure is more likely a wrong address. */
+  /** It is set once the repository has proved to be the right one. Before that, a failure is more likely a wrong address. */
   outlastsOutages = false;
   /** Is told of each object that is created or deleted. */
   onChange: ((object: StoredObject, sign: 1 | -1) => void) | undefined;

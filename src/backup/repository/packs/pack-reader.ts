@@ -33,7 +33,7 @@ import { blockBytes, decodeFrames, frameOffsets, type Sealer } from './sealer.js
 
 /** One generation of a pack. A position is an offset in the bytes that it keeps. */
 export interface OpenPack extends PackIndex {
-  /** With `body`, the bytes come from there and not from the store. */
+  /** With `body`, the bytes come from there and not from the repository. */
   readonly object: Pick<StoredObject, 'key' | 'version'> & { readonly body?: Buffer };
   readonly key: Buffer;
   readonly contentBytes: number;
@@ -209,7 +209,7 @@ export class PackReader {
     return found.sort((a, b) => a.offset - b.offset);
   }
 
-  /** Tries each generation that the store has now. */
+  /** Tries each generation that the repository has now. */
   async #withAny<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
     let failure = this.objects.damage(packKey(id, 0), 'is missing');
     for (const object of (await this.generationsOf(id)).reverse())

@@ -83,7 +83,7 @@ export class Sealer {
   readonly store: string;
   readonly #keys: PoolKeys;
 
-  /** A store without a key uses its id, which anyone can read, and so detects damage in the same way. */
+  /** A repository without a key uses its id, which anyone can read, and so detects damage in the same way. */
   constructor(
     { store, master }: { readonly store: string; readonly master?: string | undefined },
     private readonly random: Random,

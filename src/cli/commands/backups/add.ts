@@ -1,4 +1,4 @@
-/** `ostraka backup add`: defines a backup, and creates its store. */
+/** `ostraka backup add`: defines a backup, and creates its repository. */
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -43,8 +43,8 @@ async function refuseMountpoint(session: Session, address: string): Promise<void
     refuse('EINVAL', `the directory of the backup is inside the pool's mount point ${mountpoint}`, 'Choose a directory on another disk.');
 }
 
-/** Returns the fields of the request that open the store, or create it. */
-async function storeFields(session: Session, client: Client, address: string, file: string | undefined, unencrypted: boolean) {
+/** Returns the fields of the request that open the repository, or create it. */
+async function repositoryFields(session: Session, client: Client, address: string, file: string | undefined, unencrypted: boolean) {
   const credentials = ownCredentials(session, address);
   if (credentials?.sessionToken !== undefined)
     session.output.warning('the keys in the environment are temporary, so the backup will fail once they expire.');
@@ -86,7 +86,7 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
     '--every <DURATION>': { about: 'run it at this interval, such as 1h; by default it runs only on request', parse: parseEvery },
     '--keep <COUNTS>': { about: 'the points to keep, such as hourly=24,daily=30; the default is all', parse: parseKeep },
     '--parity <PERCENT>': {
-      about: 'the parity with which a store repairs itself: 5 to 50 in steps of 5, or off; the default is 5',
+      about: 'the parity with which a repository repairs itself: 5 to 50 in steps of 5, or off; the default is 5',
       parse: parseParity,
     },
     '--verify-every <DURATION>': {
@@ -95,13 +95,13 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
     },
     ...LIMIT,
     ...KEY_FILE,
-    '--unencrypted': { about: 'write to a store without a key', conflicts: ['backupKeyFile'] },
+    '--unencrypted': { about: 'write to a repository without a key', conflicts: ['backupKeyFile'] },
     '--accounts': 'also copy the S3 users, keys and policies',
-    '--expire-others': 'let --keep expire the points that other pools have written to the store',
+    '--expire-others': 'let --keep expire the points that other pools have written to the repository',
     '--replace': 'change an existing backup; give all its options again',
   },
   help: `
-The command contacts the target, but copies nothing yet. Over ssh, the user who
+This contacts the destination, but copies nothing yet. Over ssh, the user who
 runs the pool must reach HOST without a question or a password.
 
 It prints a recovery sheet, and refuses a bucket whose rules would destroy the
@@ -127,11 +127,11 @@ first point of each, and the newest.`,
   checkBackupName(name);
   if (isSshAddress(address)) refuseKey(file);
   else if (file === undefined && !unencrypted && !output.interactive)
-    refuse('EINVAL', 'a backup to a store needs a key', 'Give --backup-key-file FILE, or decline encryption with --unencrypted.');
+    refuse('EINVAL', 'a backup to a repository needs a key', 'Give --backup-key-file FILE, or decline encryption with --unencrypted.');
   await refuseMountpoint(session, address);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
     const path = await existingPath(session, client, given.path);
-    const store = isSshAddress(address) ? undefined : await storeFields(session, client, address, file, unencrypted);
+    const repository = isSshAddress(address) ? undefined : await repositoryFields(session, client, address, file, unencrypted);
     const request = {
       verb: 'backup-add',
       name,
@@ -145,9 +145,9 @@ first point of each, and the newest.`,
       replace,
       parity,
       verifyEvery,
-      ...store,
+      ...repository,
     } as const;
-    return { ...opened, key: store?.key, answer: await client.request(request) };
+    return { ...opened, key: repository?.key, answer: await client.request(request) };
   });
   const { warnings = [], recovery, ...report } = answer;
   output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);

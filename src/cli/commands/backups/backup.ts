@@ -52,11 +52,11 @@ is 10 if the copy lacks files, which the command names.`,
 const check = remoteCommand('check', 'prove that a backup restores', {
   takes: {
     ...BACKUP,
-    '--latest': 'in a store, check only the newest point',
-    '--quick': 'in a store, read the lists of files, but not their data',
+    '--latest': 'in a repository, check only the newest point',
+    '--quick': 'in a repository, read the lists of files, but not their data',
   },
   help: `
-From a store, the pool fetches and verifies everything that each point needs,
+From a repository, the pool fetches and verifies all that each point needs,
 and repairs what parity and second copies allow. Over ssh, the other machine
 reads its newest state completely. The exit code is 7 if something would not
 restore. The status then shows that, and the next run sends the data again.`,
@@ -80,13 +80,13 @@ restore. The status then shows that, and the next run sends the data again.`,
   output.lines(problems);
   for (const { point, incomplete } of damaged)
     if (incomplete !== undefined) output.lines([`Point ${point} lacks data of:`, ...incompleteLines(incomplete)]);
-  if (repaired > 0) output.line(`Repaired ${plural(repaired, 'object')} in the store.`);
+  if (repaired > 0) output.line(`Repaired ${plural(repaired, 'object')} in the repository.`);
   output.line(`Backup "${name}" ${verdict}. The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.`);
   output.result({ pool, name, ...checked });
   if (problems.length > 0) process.exitCode = exitCodes.found.code;
 });
 
-const forget = remoteCommand('forget', "remove points in time from a backup's store", {
+const forget = remoteCommand('forget', "remove points in time from a backup's repository", {
   takes: {
     ...BACKUP,
     '[POINT]': 'a point as "ostraka backup list" names it',
@@ -111,17 +111,17 @@ The last copy and the last good copy always stay.`,
   if (point !== undefined && result.removed_points === 0) process.exitCode = exitCodes.refused.code;
 });
 
-const remove = remoteCommand('remove', 'stop making a backup, and keep what its target has', {
+const remove = remoteCommand('remove', 'stop making a backup, and keep what its destination has', {
   takes: { ...BACKUP, '--keep-snapshots': "keep the backup's snapshot in this pool, as the base of later transfers" },
   examples: ['photos vault'],
 }).action(async ({ output, ask }, { backup: name, keepSnapshots = false }) => {
   const { snapshots_left: left } = await ask({ verb: 'backup-remove', name, keepSnapshots });
-  output.line(`Removed backup "${name}". Its target is unchanged.`);
+  output.line(`Removed backup "${name}". Its destination is unchanged.`);
   if (left.length > 0) output.line(`These snapshots stay: ${left.join(', ')}.`);
 });
 
 const promote = remoteCommand('promote', 'make a received copy writable', {
-  takes: { '<POOL>': 'the pool', '<DIR>': 'the replica' },
+  takes: { '<POOL>': 'the pool', '<DIR>': 'the mirror' },
   help: `
 The source's backups to this directory fail from then on. To send its changes
 back, define a backup from it to the source's directory.`,

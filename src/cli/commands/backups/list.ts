@@ -1,4 +1,4 @@
-/** `ostraka backup list`: shows the backups and mirrors of a pool, or the points in time at a target. */
+/** `ostraka backup list`: shows the backups and mirrors of a pool, or the points in time at a destination. */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
 import { backupWarnings } from '../../../monitoring/api/copies-text.js';
@@ -37,7 +37,7 @@ function backupRow(backup: BackupReport): Cell[] {
   ];
 }
 
-function replicaRow({ path, source, state_at: at, received_at: received, transfer }: MirrorReport): Cell[] {
+function mirrorRow({ path, source, state_at: at, received_at: received, transfer }: MirrorReport): Cell[] {
   return [path, source?.path, at === null ? null : formatTime(at), received === null ? null : formatSince(received), transfer];
 }
 
@@ -50,24 +50,24 @@ function printCopies({ output, pool }: Session, { backups, replicas }: CopiesRep
   for (const backup of backups) output.lines(backupWarnings(backup, pool));
   if (replicas.length === 0) return;
   output.line();
-  output.table(['REPLICA', 'SOURCE', 'STATE OF', 'RECEIVED', 'TRANSFER'], replicas.map(replicaRow));
+  output.table(['MIRROR', 'SOURCE', 'STATE OF', 'RECEIVED', 'TRANSFER'], replicas.map(mirrorRow));
   for (const { path, failure } of replicas) if (failure !== null) output.line(`${path} cannot apply its changes: ${failure}`);
 }
 
-/** This process contacts the target itself, so a new machine needs no pool yet. */
+/** This process contacts the destination itself, so a new machine needs no pool yet. */
 async function pointsAt(session: Session, address: string, file: string | undefined): Promise<PointReport[]> {
   const options = { clock: systemClock, random: systemRandom, gauge: new Meter(systemClock), signal: new AbortController().signal };
   if (isSshAddress(address)) {
     refuseKey(file);
-    return withDestination({ address }, options, (target) => target.points());
+    return withDestination({ address }, options, (destination) => destination.points());
   }
   const credentials = ownCredentials(session, address);
   const { readRepositoryHeader } = await import('../../../backup/repository/open-repository.js');
   const key = await unlock(session, await readRepositoryHeader({ ...options, address, credentials }), file);
-  return withDestination({ address, credentials, key }, options, async (target) => {
-    for (const point of (await target.unreadablePoints?.()) ?? [])
+  return withDestination({ address, credentials, key }, options, async (destination) => {
+    for (const point of (await destination.unreadablePoints?.()) ?? [])
       session.output.warning(`the record of point ${point} is missing or damaged.`);
-    return target.points();
+    return destination.points();
   });
 }
 
@@ -87,10 +87,10 @@ function pointsOf(session: Session, name: string): Promise<PointReport[]> {
   });
 }
 
-export const list = remoteCommand('list', "list a pool's backups and replicas, or the points in time of one backup", {
+export const list = remoteCommand('list', "list a pool's backups and mirrors, or the points in time of one backup", {
   takes: {
     '[NAME]': 'the pool',
-    '[BACKUP]': "list the points at this backup's target",
+    '[BACKUP]': "list the points at this backup's destination",
     '--from <ADDRESS>': { about: 'list the points at this address, without any pool', parse: normaliseDestination, local: true },
     ...KEY_FILE,
   },
@@ -112,7 +112,7 @@ export const list = remoteCommand('list', "list a pool's backups and replicas, o
   ];
   return output.list(
     points,
-    'The target has no point in time.',
+    'The destination has no point in time.',
     ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED', 'SOURCE', 'NOTE'],
     row,
     [2, 3, 4],

@@ -13,7 +13,7 @@ import { invalid } from '../../shared/parameters.js';
 import { inPool, lastMountpoint } from '../../shared/path-on-pool.js';
 import { targetNames } from '../pools/snapshot-paths.js';
 
-export const KEY_FILE = { '--backup-key-file <FILE>': 'the key or passphrase of the store; - means standard input' } as const;
+export const KEY_FILE = { '--backup-key-file <FILE>': 'the key or passphrase of the repository; - means standard input' } as const;
 
 export const LIMIT = { '--limit <RATE>': { about: 'transfer at most this many bytes a second, such as 5M', parse: parseLimit } } as const;
 
@@ -48,7 +48,7 @@ export function ownCredentials({ remote }: Session, address: string): StoreCrede
   return { accessKeyId, secretAccessKey, sessionToken: sessionToken || undefined };
 }
 
-/** Opens the header of a store with the key in `file`, or with a passphrase that it asks for. */
+/** Opens the header of a repository with the key in `file`, or with a passphrase that it asks for. */
 export async function unlock(
   session: Session,
   header: RepositoryHeader | null | undefined,

@@ -23,7 +23,7 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
     '--into <DIR>': { about: 'a new or empty directory', required: true },
     '--at <TIME>': { about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"', parse: parseAt },
     '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
-    '--source <ID>': { about: 'take the points of this pool, if the store has those of several', conflicts: ['point'] },
+    '--source <ID>': { about: 'take the points of this pool, if the repository has those of several', conflicts: ['point'] },
     '--path <PATH>': 'only this directory or file, from the top of what was copied',
     ...KEY_FILE,
     ...LIMIT,

@@ -60,11 +60,11 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
     const { findCheckpoint } = await import('../../../node/partition/checkpoint-file.js');
     return recoverFrom(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
-  remoteCommand('snapshot', 'write an index backup to the disks now; by default this happens once a day', {
+  remoteCommand('backup|snapshot', 'write an index backup to the disks now; by default this happens once a day', {
     takes: POOL,
     help: `
 The settings index-backup-interval and index-backup-keep control automatic
-backups. An index backup does not preserve old versions of files.`,
+index backups. An index backup does not preserve old versions of files.`,
   }).action(async ({ output, pool, read }) => {
     const result = await read(async (client) => {
       await requestJob(client, 'snapshot', 'start');

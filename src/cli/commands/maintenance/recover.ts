@@ -38,7 +38,8 @@ export const recover = command(
   {
     takes: {
       '<NAME>': 'the pool; it must not be mounted',
-      '--from-snapshot <FILE|latest>': 'restore this index backup or export, or the newest backup on the disks',
+      '--from-index-backup <FILE|latest>': 'restore this index backup or export, or the newest one on the disks',
+      '--from-snapshot <FILE|latest>': { about: 'another name for --from-index-backup', conflicts: ['fromIndexBackup'] },
       '--discard-unknown': 'accept an earlier recovery, and delete the data that it kept',
       '--yes': 'make the change; without this option, only show the plan',
       '--disk <ADDRESS...>': 'for a cluster that this machine has not joined: stores, as given to "cluster init"',
@@ -50,7 +51,7 @@ back the missing disks, which loses nothing. "ostraka status NAME" lists them.
 
 If they are permanently lost, recover continues from the most up-to-date voter
 that remains, or from an index backup if that is newer. If no voter remains,
---from-snapshot restores an index backup.
+--from-index-backup restores an index backup.
 
 Without --yes, the command only reports what may be lost. With --yes, it creates
 new voters, reads all disks to locate the data, and lists the files whose data
@@ -60,7 +61,7 @@ accept the result with --discard-unknown.
 Example:
   ostraka recover photos
   ostraka recover photos --yes
-  ostraka recover photos --from-snapshot latest --yes
+  ostraka recover photos --from-index-backup latest --yes
   ostraka check photos
   ostraka recover photos --discard-unknown --yes
 
@@ -76,22 +77,22 @@ For a cluster:
 
   ostraka recover big --etcd h4,h5,h6 --yes`,
   },
-).action(async ({ context, folders, pool }, { fromSnapshot, discardUnknown, yes = false, ...given }) => {
+).action(async ({ context, folders, pool }, { fromSnapshot, fromIndexBackup = fromSnapshot, discardUnknown, yes = false, ...given }) => {
   const definition = await findDefinition(folders, pool);
   const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
   if (hasOptions && definition !== undefined && definition.cluster === undefined)
     refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
-  if (hasOptions && (discardUnknown || fromSnapshot !== undefined))
-    refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-snapshot');
+  if (hasOptions && (discardUnknown || fromIndexBackup !== undefined))
+    refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
   if (discardUnknown) return discard(context, yes);
   if (hasOptions || definition?.cluster !== undefined) {
-    if (fromSnapshot === undefined) return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
-    throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-snapshot', {
+    if (fromIndexBackup === undefined) return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
+    throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
       hint: 'To return a partition to an index backup or export, use "ostraka index import".',
     });
   }
-  if (fromSnapshot === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
-  return recoverFrom(context, fromSnapshot === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromSnapshot) }, yes);
+  if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
+  return recoverFrom(context, fromIndexBackup === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromIndexBackup) }, yes);
 });
 
 async function discard({ context, folders, output, pool }: Session, yes: boolean): Promise<void> {

@@ -219,7 +219,7 @@ async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
 
 /** If the configuration changes between two steps, the pass may skip keys. @throws OperatingError if the bucket cannot be listed */
 export async function passStep(pass: Pass, cursor: Cursor): Promise<Step> {
-  // The rules apply at the source of a replica, whose changes bring their results.
+  // The rules apply at the source of a mirror, whose changes bring their results.
   const prefix = (await pass.store.isInMirror(pass.bucket, '')) ? undefined : prefixesOf(pass.configuration)[cursor.prefix];
   return prefix === undefined ? uploadsStep(pass, cursor) : versionsStep(pass, cursor, prefix);
 }

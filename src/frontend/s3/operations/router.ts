@@ -48,7 +48,7 @@ function routeOf(request: S3Request): [Route, S3Request] {
   return [found, used.length === query.size ? request : { ...request, query: new Map(used) }];
 }
 
-/** An upload may be aborted in a replica too. A deletion of several keys is authorised and refused for each. */
+/** An upload may be aborted in a mirror too. A deletion of several keys is authorised and refused for each. */
 function changesData({ scope, action }: Route, { method }: S3Request): boolean {
   return method !== 'GET' && method !== 'HEAD' && scope !== 'keys' && action !== 's3:AbortMultipartUpload';
 }

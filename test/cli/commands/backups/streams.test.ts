@@ -39,7 +39,7 @@ t.test('send and receive', { skip: await lacking() }, async (t) => {
   await writeFile(join(pool.root, 'altered'), Buffer.from(changes).fill('x', 3 * MiB, 3 * MiB + 8));
   t.match(await sh('receive --into copy < altered'), { code: 4, stderr: /damaged or was altered/ });
   t.same(await socket.request({ verb: 'receive-token', into: 'copy' }), { resume: null }, 'nothing of it is kept');
-  t.match(await sh('send two --path other | tee foreign | receive --into copy'), { code: 4, stderr: /is a replica of \/tree/ });
+  t.match(await sh('send two --path other | tee foreign | receive --into copy'), { code: 4, stderr: /is a mirror of \/tree/ });
 
   const truncate = (): Promise<RunResult> => sh(`head -c ${3.5 * MiB} changes | receive --into copy`);
   await truncate();

@@ -6,7 +6,7 @@ import { PUBLIC_BLOCKS } from '../../../../src/frontend/s3/access/bucket-rules.j
 import { AskedRequest } from '../../../../src/frontend/s3/access/question.js';
 import { ACCESS_SETTINGS } from '../../../../src/namespace/api/access-settings.js';
 import { versionIdText } from '../../../../src/namespace/api/version-ids.js';
-import { BUCKET_SETTINGS_CHARS } from '../../../../src/namespace/limits.js';
+import { BUCKET_SETTINGS_CHARS } from '../../../../src/objects/limits.js';
 import { owner } from '../../../objects/fixture.js';
 import { Bucket, codeOf, type RawRequest } from '../operations/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw, toEveryone } from './fixture.js';

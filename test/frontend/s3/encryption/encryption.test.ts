@@ -8,7 +8,7 @@ import { KiB, MiB } from '../../../../src/base/limits.js';
 import { CustomerKey } from '../../../../src/frontend/s3/encryption/customer-key.js';
 import { WRITES_BYTES_MAX } from '../../../../src/index/kv/entry.js';
 import { encodeObjectParts, parseEtag } from '../../../../src/index/schema/object-rows.js';
-import { METADATA_BYTES_MAX } from '../../../../src/namespace/limits.js';
+import { METADATA_BYTES_MAX } from '../../../../src/objects/limits.js';
 import { codeOf as errnoOf, O_RDONLY, O_WRONLY, root, rowsByTable } from '../../../namespace/fixture.js';
 import { contentOfReader, md5 } from '../../../objects/fixture.js';
 import { AccessRig, deny, policyOf, sendRaw, toEveryone } from '../access/fixture.js';

@@ -1,4 +1,4 @@
-/** Tests what S3 clients and lifecycle rules can do with a replica. */
+/** Tests what S3 clients and lifecycle rules can do with a mirror. */
 import t from 'tap';
 import { passStep, START } from '../../../../src/frontend/s3/lifecycle/pass.js';
 import { setMirror } from '../../../namespace/mirror-rows.js';
@@ -19,10 +19,10 @@ async function expired(): Promise<unknown[]> {
   return (await passStep(pass, START)).actions.map(({ key }) => key);
 }
 
-t.test('a bucket that holds a replica can change only its other keys', async (t) => {
+t.test('a bucket that holds a mirror can change only its other keys', async (t) => {
   await setMirror(pool.namespace, top);
   const drafts = t.capture(store, 'draft', store.draft.bind(store));
-  const refusal = { name: 'AccessDenied', message: 'Access Denied: a replica is read-only until it is promoted.' };
+  const refusal = { name: 'AccessDenied', message: 'Access Denied: a mirror is read-only until it is promoted.' };
   await t.rejects(s3.putObject({ Bucket, Key: 'top/a/b', Body: 'new' }), refusal);
   t.same(drafts(), [], 'the body is not stored first');
   await t.rejects(rig.other.putObject({ Bucket, Key: 'top/key', Body: 'new' }), { message: /^(?!.*replica)/ }, 'a stranger learns nothing');
@@ -33,7 +33,7 @@ t.test('a bucket that holds a replica can change only its other keys', async (t)
   await setMirror(pool.namespace, top, 'promoted');
 });
 
-t.test('a bucket in a replica can only be read', async (t) => {
+t.test('a bucket in a mirror can only be read', async (t) => {
   await setMirror(pool.namespace, bucket.directory);
   const changes = [
     s3.deleteObject({ Bucket, Key: 'missing' }),
