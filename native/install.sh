@@ -22,3 +22,4 @@ sh native/build.sh
 node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null
 sh src/web/build.sh
 chmod +x dist/src/cli/main.js
+sh native/commit.sh >dist/commit

@@ -18,3 +18,4 @@ if ! [ -f dist/.built ] || [ -n "$(find src test tsconfig.json package-lock.json
   touch -r dist/.building dist/.built
   rm dist/.building
 fi
+sh native/commit.sh >dist/commit

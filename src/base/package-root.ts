@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from './assert.js';
+import { orElse } from './errors.js';
 
 function find(from: string): string | undefined {
   for (let folder = from; ; folder = dirname(folder)) {
@@ -15,7 +16,9 @@ function find(from: string): string | undefined {
 /** The absolute path of the package's folder. */
 export const packageRoot: string = must(find(dirname(fileURLToPath(import.meta.url))), 'package.json not found above the program');
 
-/** Reads the installed version from the package's folder. */
+/** Reads the installed version. If the build knew its commit, that follows as SemVer's build metadata, as in `1.2.3+0123abcd`. */
 export async function packageVersion(): Promise<string> {
-  return (JSON.parse(await readFile(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
+  const { version } = JSON.parse(await readFile(join(packageRoot, 'package.json'), 'utf8')) as { version: string };
+  const commit = (await readFile(join(packageRoot, 'dist/commit'), 'utf8').catch(orElse(''))).trim();
+  return commit === '' ? version : `${version}+${commit}`;
 }

@@ -4,7 +4,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { DEBIAN_FOLDER } from '../base/debian-layout.js';
 import { OperatingError } from '../base/errors.js';
-import { packageRoot } from '../base/package-root.js';
+import { packageRoot, packageVersion } from '../base/package-root.js';
 import type { PackagedNode } from './packaged-node.js';
 import { runTool, type Tree } from './tree.js';
 
@@ -122,8 +122,8 @@ async function addBinaries(tree: Tree, node: PackagedNode): Promise<string[]> {
 
 /** Adds the program to the tree. Returns the paths of its machine code there, and the licences of the parts that others wrote. */
 export async function addProgramFiles(tree: Tree, node: PackagedNode): Promise<{ binaries: string[]; licences: Licence[] }> {
-  const { name, version } = await readManifest(packageRoot);
-  await tree.write(join(FILES, 'package.json'), `${JSON.stringify({ name, version, type: 'module' })}\n`);
+  const { name } = await readManifest(packageRoot);
+  await tree.write(join(FILES, 'package.json'), `${JSON.stringify({ name, version: await packageVersion(), type: 'module' })}\n`);
   let code = '';
   for (const file of await filesBelow(join(packageRoot, 'dist/src'))) {
     if (!file.endsWith('.js') || file.startsWith('packaging/')) continue;

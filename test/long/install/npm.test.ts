@@ -23,7 +23,7 @@ const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !i
 
 const sources = {
   tarball: async (folder: string): Promise<string> => {
-    await shell('npm pack --pack-destination "$1"', [folder], { cwd: packageRoot, env });
+    await shell('npm run tarball -- --pack-destination "$1"', [folder], { cwd: packageRoot, env });
     return join(folder, (await readdir(folder))[0] ?? '');
   },
   // The repository is made from the work tree, so that uncommitted changes are tested too.
@@ -51,7 +51,9 @@ for (const [name, make] of Object.entries(sources))
       env,
       limitMs: INSTALL_LIMIT_MS,
     });
+    const commit = await shell('git rev-parse HEAD', [], { cwd: name === 'tarball' ? packageRoot : source });
     await rm(source, { recursive: true });
+    t.match((await shell('"$1/bin/ostraka" --version', [prefix], { env })).stdout, `+${commit.stdout.slice(0, 8)}\n`);
 
     // The program must not use what the libraries' own installers have built.
     await shell('rm -rf "$1"/lib/node_modules/ostraka/node_modules/better-sqlite3*/build', [prefix]);

@@ -7,7 +7,7 @@ import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { must } from '../../../src/base/assert.js';
-import { packageRoot } from '../../../src/base/package-root.js';
+import { packageRoot, packageVersion } from '../../../src/base/package-root.js';
 import { Place } from '../../cli/place.js';
 import { Container, cannotBoot } from '../../support/container.js';
 import { cannotResend } from '../../support/place.js';
@@ -108,6 +108,7 @@ t.test('the Debian package', { skip }, async (t) => {
         files.some((path) => path.endsWith(`/${name}`)),
         name,
       );
+    t.equal((await machine.sh('ostraka --version')).trim(), await packageVersion());
     t.equal(await machine.sh(`grep -rlF ${packageRoot}/dist /usr/lib/ostraka /usr/bin/ostraka || true`), '');
     t.match(await machine.sh('cat /usr/share/doc/ostraka/copyright'), /Copyright Node\.js contributors[^]*better-sqlite3 \d/);
     await machine.init('byhand');
