@@ -13,6 +13,8 @@ if [ -n "$packages" ]; then
   exit 1
 fi
 [ "${1:-}" != check ] || exit 0
+# "npx ostraka" runs this script in a checkout too, where the set-up has already built everything.
+if [ "${npm_command:-}" = exec ] && [ -f dist/.built ]; then exit 0; fi
 
 # The outer make's settings would apply to the builds of the native modules too.
 unset MAKEFLAGS MAKELEVEL MFLAGS

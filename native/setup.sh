@@ -2,14 +2,23 @@
 # Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
 # are already done, and prints what it installs and why. On other systems it names the packages to install.
 #
-# Usage: setup.sh [test|service|long|bench|s3|backup|package|cluster]
-# The argument adds the programs needed by "npm test", by the systemd tests, by all long tests, by the benchmarks, by the S3
-# benchmark, by the backup benchmark, by "npm run package", or by the cluster's demo and benchmark.
+# Usage: setup.sh [GROUP..]
+# Each group adds the programs for one purpose:
+#   test      "npm test"
+#   long      all long tests; single ones need service, backup, clients, shells, postgres, samba or programs
+#   bench     the benchmarks; s3, backup and cluster are for single ones, and cluster also for the cluster's demo
+#   package   "npm run package"
 set -eu
 cd "$(dirname "$0")/.."
 
 say() { printf 'ostraka set-up: %s\n' "$*" >&2; }
 fail() { say "$*"; exit 1; }
+
+groups=" $* "
+wants() { # GROUP..
+  for group; do case $groups in *" $group "*) return 0 ;; esac; done
+  return 1
+}
 
 command -v node >/dev/null 2>&1 || fail 'Node 20 or newer is needed, and no "node" is on the PATH.'
 node -e 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)' || fail "Node 20 or newer is needed, this is $(node --version)."
@@ -17,63 +26,60 @@ node -e 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)
 . native/requirements.sh
 need_for_build
 command -v fusermount3 >/dev/null 2>&1 || need fuse3 'lets users other than root mount a pool'
-case "${1:-}" in
-  test | service | long | bench)
-    command -v git >/dev/null 2>&1 || need git 'a program that the tests run on a mount'
-    command -v openssl >/dev/null 2>&1 || need openssl 'makes certificates for the tests of the S3 server'
-    command -v rsync >/dev/null 2>&1 || need rsync 'a program that the tests run on a mount'
-    command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
-    command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
-    command -v fincore >/dev/null 2>&1 || need util-linux-extra 'shows tests what is in the page cache' util-linux
-    command -v groff >/dev/null 2>&1 || need groff-base 'formats the man pages in the tests' groff-base groff
-    command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'formats btrfs disks for the tests'
-    command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'formats XFS disks for the tests'
-    PATH=$PATH:/sbin ldconfig -p | grep -qF libfuse.so.2 || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)' fuse-libs fuse2
-    ;;
-esac
-case "${1:-}" in
-  test | long)
-    command -v chromium >/dev/null 2>&1 || need 'chromium fonts-liberation' 'the browser in which the console is tested'
-    PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 'makes the hosts of the cluster tests' iproute
-    PATH=$PATH:/usr/sbin command -v nft >/dev/null 2>&1 || need nftables 'cuts a host off in the cluster tests'
-    ;;
-esac
-case "${1:-}" in
-  long | service)
-    command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs a Debian container for the systemd test'
-    command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
-    ;;
-esac
-case "${1:-}" in
-  long | service | package)
-    command -v dpkg-shlibdeps >/dev/null 2>&1 || need dpkg-dev 'builds the Debian package' dpkg-dev dpkg
-    ;;
-esac
-if [ "${1:-}" = long ]; then
+if wants test service long bench; then
+  command -v git >/dev/null 2>&1 || need git 'a program that the tests run on a mount'
+  command -v openssl >/dev/null 2>&1 || need openssl 'makes certificates for the tests of the S3 server'
+  command -v rsync >/dev/null 2>&1 || need rsync 'a program that the tests run on a mount'
+  command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
+  command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
+  command -v fincore >/dev/null 2>&1 || need util-linux-extra 'shows tests what is in the page cache' util-linux
+  command -v groff >/dev/null 2>&1 || need groff-base 'formats the man pages in the tests' groff-base groff
+  command -v pgrep >/dev/null 2>&1 || need procps 'finds processes for the tests' procps-ng
+  command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'formats btrfs disks for the tests'
+  command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'formats XFS disks for the tests'
+  PATH=$PATH:/sbin ldconfig -p | grep -qF libfuse.so.2 || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)' fuse-libs fuse2
+fi
+if wants test long; then
+  command -v chromium >/dev/null 2>&1 || need 'chromium fonts-liberation' 'the browser in which the console is tested'
+  PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 'makes the hosts of the cluster tests' iproute
+  PATH=$PATH:/usr/sbin command -v nft >/dev/null 2>&1 || need nftables 'cuts a host off in the cluster tests'
+fi
+if wants long service; then
+  command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs a Debian container for the systemd test'
+  command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
+fi
+if wants long service package; then
+  command -v dpkg-shlibdeps >/dev/null 2>&1 || need dpkg-dev 'builds the Debian package' dpkg-dev dpkg
+fi
+if wants long shells; then
   command -v zsh >/dev/null 2>&1 || need zsh 'a shell in which the long tests try completion'
   command -v fish >/dev/null 2>&1 || need fish 'a shell in which the long tests try completion'
-  command -v bindfs >/dev/null 2>&1 || need bindfs 'makes a disk slow for the long tests'
+fi
+if wants long postgres; then
   [ -d /usr/lib/postgresql ] || need postgresql 'a database that the long tests run on a mount'
   command -v pgbackrest >/dev/null 2>&1 || need pgbackrest 'backs that database up to a bucket in the long tests'
-  command -v s3fs >/dev/null 2>&1 || need s3fs 'mounts a bucket in the long tests' s3fs-fuse s3fs-fuse
-  command -v borg >/dev/null 2>&1 || need borgbackup 'a backup program that the long tests run on a mount'
+fi
+if wants long samba; then
   { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'shares a mount over SMB in the long tests'
-  command -v vim >/dev/null 2>&1 || need vim 'an editor that the long tests run on a mount'
   command -v smbclient >/dev/null 2>&1 || need smbclient 'accesses the SMB share in the long tests'
 fi
-case "${1:-}" in
-  long | backup)
-    command -v restic >/dev/null 2>&1 || need restic 'a backup program for the long tests and the backup benchmark'
-    command -v ssh >/dev/null 2>&1 || need openssh-client 'carries backups in the long tests' openssh-clients openssh
-    PATH=$PATH:/sbin ldconfig -p | grep -qF libwrap.so.0 || need libwrap0 'needed by the sshd of the long tests'
-    [ -x /usr/bin/time ] || need time 'measures memory in the backup benchmark'
-    ;;
-esac
-if [ "${1:-}" = backup ]; then
+if wants long programs; then
+  command -v bindfs >/dev/null 2>&1 || need bindfs 'makes a disk slow for the long tests'
+  command -v s3fs >/dev/null 2>&1 || need s3fs 'mounts a bucket in the long tests' s3fs-fuse s3fs-fuse
+  command -v borg >/dev/null 2>&1 || need borgbackup 'a backup program that the long tests run on a mount'
+  command -v vim >/dev/null 2>&1 || need vim 'an editor that the long tests run on a mount'
+fi
+if wants long backup; then
+  command -v restic >/dev/null 2>&1 || need restic 'a backup program for the long tests and the backup benchmark'
+  command -v ssh >/dev/null 2>&1 || need openssh-client 'carries backups in the long tests' openssh-clients openssh
+  PATH=$PATH:/sbin ldconfig -p | grep -qF libwrap.so.0 || need libwrap0 'needed by the sshd of the long tests'
+  [ -x /usr/bin/time ] || need time 'measures memory in the backup benchmark'
+fi
+if wants backup; then
   command -v rsync >/dev/null 2>&1 || need rsync 'a program that the benchmark compares Ostraka with'
   PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 "sets up the benchmark's network" iproute
 fi
-if [ "${1:-}" = bench ]; then
+if wants bench; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'a file system that the benchmark compares Ostraka with'
   command -v mergerfs >/dev/null 2>&1 || need mergerfs 'a file system that the benchmark compares Ostraka with'
 fi
@@ -112,11 +118,11 @@ install_s3_programs() { # PACKAGE..
   # shellcheck disable=SC2086 # the variable must be split into words
   micromamba "$verb" -y -q -p "$prefix" --override-channels -c conda-forge $wanted >&2 || say 'micromamba failed, so they are skipped.'
 }
-case "${1:-}" in
-  long) install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client minio-server duckdb-cli duckdb-extension-httpfs ;;
-  s3) install_s3_programs minio-server seaweedfs ;;
-  backup) install_s3_programs minio-server ;;
-esac
+if wants long clients; then
+  install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client minio-server duckdb-cli duckdb-extension-httpfs
+fi
+if wants s3; then install_s3_programs minio-server seaweedfs; fi
+if wants backup; then install_s3_programs minio-server; fi
 
 # Installing these Debian packages would start servers, so they are only unpacked. test/monitoring/metrics/prometheus.ts,
 # test/support/cluster/etcd.ts, test/backup/ssh/sshd.ts and src/cli/commands/cluster/demo.ts look for them there.
@@ -131,15 +137,13 @@ unpack() { # FOLDER PROGRAM PACKAGE PURPOSE
     { apt-get download -q "$3" || { apt-get update -q && apt-get download -q "$3"; }; } && dpkg-deb -x "$3"_*.deb . && rm "$3"_*.deb
   ) >&2 || fail 'the package could not be fetched. Run "apt-get update" as root, then start again.'
 }
-case "${1:-}" in
-  test | long)
-    unpack prometheus promtool prometheus 'scrapes a pool in the tests'
-    unpack etcd etcdctl etcd-client 'sets up etcd in the tests'
-    ;;
-esac
-case "${1:-}" in test | long | cluster) unpack etcd etcd etcd-server "holds a cluster's log" ;; esac
-case "${1:-}" in long | backup) [ -x /usr/sbin/sshd ] || unpack sshd sshd openssh-server 'receives backups in the tests' ;; esac
-case "${1:-}" in test | long) unpack nats nats-server nats-server 'receives notifications in the tests' ;; esac
+if wants test long; then
+  unpack prometheus promtool prometheus 'scrapes a pool in the tests'
+  unpack etcd etcdctl etcd-client 'sets up etcd in the tests'
+fi
+if wants test long cluster; then unpack etcd etcd etcd-server "holds a cluster's log"; fi
+if wants long backup; then [ -x /usr/sbin/sshd ] || unpack sshd sshd openssh-server 'receives backups in the tests'; fi
+if wants test long; then unpack nats nats-server nats-server 'receives notifications in the tests'; fi
 
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   say 'installing npm packages (npm ci)'

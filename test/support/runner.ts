@@ -4,41 +4,44 @@
  * The tests are written with tap, and `npx tap FILE` runs them too. This program exists because the `tap` command installs module
  * loaders in every Node process and worker thread that a test starts, which triples the time of the tests that open a pool.
  */
-import { readdir, readFile } from 'node:fs/promises';
+import { spawnSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
-import { runTestFile, type Outcome } from './test-file.js';
+import { allRuns, quickTier, recordDurations, shareNumber, shares, SHARES, type TestRun } from './schedule.js';
+import { isUnavoidable, runTestFile, skipReasons, type Outcome } from './test-file.js';
 
-const HELP = `npm test -- [--jobs N] [--verbose] [NAME..]
-npm run test:long -- [--jobs N] [--verbose] [NAME..]
+const HELP = `npm test -- [OPTION..] [NAME..]
+npm run test:long -- [OPTION..] [NAME..]
 
-  NAME       a folder or a test file below test/, such as e2e or e2e/owner (default: the whole tier)
-  --jobs N   run N files at a time (default: two for each core, at most 8; in the long tier 1)
+  NAME       a folder or a test file below test/, such as e2e or e2e/owner (default: the quick tier, or the long one)
+  --all      run all everyday files
+  --share N  install what a share of CI needs, and run it; N is a number from 1 to ${SHARES}, or a commit id
+  --list     only print the files and their expected times
+  --record   store the times of the files that pass in test/support/durations.json
+  --jobs N   run N files at a time (default: two for each core, at most 8; in a share 2; with other long tests 1)
   --verbose  also print the output of files that pass
 `;
 
 /** Many tests mostly wait for a daemon's timers, so one file for each core would leave the cores idle. */
 const JOBS = Math.min(8, 2 * availableParallelism());
+const SHARE_JOBS = 2;
 const TIMEOUT_SECONDS = 400;
 const LONG_TIMEOUT_SECONDS = 1200;
-/** These files boot a container, whose mount namespace would keep the mounts of other tests alive. They run last, one at a time. */
-const RUN_ALONE = new Set([
-  'long/monitoring/service-alerts',
-  'long/operations/debian-package',
-  'long/operations/systemd',
-  'long/operations/systemd-node',
-]);
-/** These slow files would otherwise start near the end, and run on while the other cores are idle. */
-const RUN_FIRST = ['simulation/histories', 'simulation/mutations/mutations', 'quorum/exhaustive'];
-const SUFFIX = '.test.js';
-const built = join(packageRoot, 'dist/test');
+/** A slow file may instead take this many times as long as expected. */
+const TIMEOUT_FACTOR = 3;
+/** The full numbers of kills and power cuts do not fit into a share. */
+const SHARE_ENVIRONMENT = { OSTRAKA_KILLS: '12', OSTRAKA_CUTS: '2' };
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     long: { type: 'boolean', default: false },
+    all: { type: 'boolean', default: false },
+    share: { type: 'string' },
+    list: { type: 'boolean', default: false },
+    record: { type: 'boolean', default: false },
     jobs: { type: 'string' },
     verbose: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
@@ -54,66 +57,85 @@ function refuse(message: string): never {
   process.exit(2);
 }
 
-/** The names of the tier's test files, such as `e2e/owner`. The long tier is test/long/ and the files that import tier.ts. */
-async function tier(): Promise<string[]> {
-  const names: string[] = [];
-  for (const path of (await readdir(built, { recursive: true })).filter((path) => path.endsWith('.js')).sort()) {
-    const hasLongCases = /\/tier\.js["'];$/m.test(await readFile(join(built, path), 'utf8'));
-    const isTest = path.endsWith(SUFFIX);
-    if (hasLongCases && !isTest) refuse(`test/${path} imports tier.ts, which only test files may do.`);
-    const isLong = path.startsWith('long/');
-    if (isTest && (values.long ? isLong || hasLongCases : !isLong)) names.push(path.slice(0, -SUFFIX.length));
-  }
-  return names;
-}
+const share =
+  values.share === undefined
+    ? undefined
+    : (shareNumber(values.share) ?? refuse(`--share needs a number from 1 to ${SHARES}, or a commit id.`));
 
-/** The files that the command line asks for, in its order. */
-function select(names: readonly string[]): string[] {
-  if (positionals.length === 0) return [...new Set([...RUN_FIRST.filter((name) => names.includes(name)), ...names])];
+/** The arguments that repeat a run. */
+const label = ({ name, long }: TestRun): string => (long && !name.startsWith('long/') ? `${name} --long` : name);
+
+/** The runs that the command line asks for, in its order. */
+function select(all: readonly TestRun[]): TestRun[] {
+  if (share !== undefined) {
+    if (values.long || values.all || positionals.length > 0) refuse('--share cannot be combined with names, --all or --long.');
+    return shares(all)[share - 1] ?? [];
+  }
+  if (positionals.length === 0) return values.long || values.all ? all.filter(({ long }) => long === values.long) : quickTier(all);
   const selected = positionals.flatMap((argument) => {
     const wanted = argument.replace(/^(dist\/)?test\//, '').replace(/(\.test\.[jt]s|\/)$/, '');
-    const found = names.filter((name) => name === wanted || name.startsWith(`${wanted}/`));
-    if (found.length === 0) refuse(`"${values.long ? 'npm run test:long' : 'npm test'}" has no test file or folder "${argument}".`);
-    return found;
+    const found = all.filter(({ name }) => name === wanted || name.startsWith(`${wanted}/`));
+    if (found.length === 0) refuse(`There is no test file or folder "${argument}".`);
+    const inTier = found.filter(({ long }) => long === values.long);
+    return inTier.length > 0 ? inTier : found;
   });
   return [...new Set(selected)];
 }
 
-function environment(name: string): NodeJS.ProcessEnv {
-  const env: NodeJS.ProcessEnv = { ...process.env, OSTRAKA_LONG: values.long ? '1' : '0' };
-  // Node needs 70 ms at every start to load extra certificates. Only tests in test/long/ download anything.
-  if (!name.startsWith('long/')) delete env.NODE_EXTRA_CA_CERTS;
-  return env;
+function install(runs: readonly TestRun[]): void {
+  const groups = new Set(['test', ...runs.flatMap(({ needs }) => needs)]);
+  if (spawnSync('sh', ['native/setup.sh', ...groups], { cwd: packageRoot, stdio: 'inherit' }).status !== 0)
+    refuse('The set-up has failed.');
 }
 
-function report(name: string, { passed, seconds, stdout, stderr }: Outcome): void {
-  const reasons = new Set([...stdout.matchAll(/^ *ok .* # SKIP ?(.*)$/gm)].map(([, reason]) => reason));
-  const skipped = reasons.size === 0 ? '' : `; some tests skipped: ${[...reasons].join('; ')}`;
-  print(`${passed ? 'ok' : 'not ok'} ${name} (${seconds.toFixed(1)} s${skipped})`);
+function execute({ name, long, seconds }: TestRun): Promise<Outcome> {
+  const env: NodeJS.ProcessEnv = { ...(share !== undefined && SHARE_ENVIRONMENT), ...process.env, OSTRAKA_LONG: long ? '1' : '0' };
+  // Node needs 70 ms at every start to load extra certificates. Only tests in test/long/ download anything.
+  if (!name.startsWith('long/')) delete env.NODE_EXTRA_CA_CERTS;
+  const timeoutSeconds = Math.max(long ? LONG_TIMEOUT_SECONDS : TIMEOUT_SECONDS, TIMEOUT_FACTOR * seconds);
+  return runTestFile(join(packageRoot, 'dist/test', `${name}.test.js`), env, timeoutSeconds);
+}
+
+/** Prints an outcome, and returns whether it counts as passed. In CI and in a share, a skip that the set-up could avoid is a failure. */
+function report(run: TestRun, { passed, seconds, stdout, stderr }: Outcome): boolean {
+  const reasons = skipReasons(stdout);
+  const mustRun = share !== undefined || process.env.CI === 'true';
+  const isOk = passed && (!mustRun || reasons.every(isUnavoidable));
+  const skipped = reasons.length === 0 ? '' : `; some tests skipped: ${reasons.join('; ')}`;
+  print(`${isOk ? 'ok' : 'not ok'} ${label(run)} (${seconds.toFixed(1)} s${skipped})`);
+  if (passed && !isOk) print('# CI must not skip these tests. See NEEDS in test/support/schedule.ts.');
   if (values.verbose) print(stdout);
   else if (!passed) print(stdout.replace(/^ *(ok .*)?\n/gm, ''));
-  if (stderr !== '') print(`# standard error of ${name}:\n${stderr.trimEnd()}`);
+  if (stderr !== '') print(`# standard error of ${run.name}:\n${stderr.trimEnd()}`);
+  return isOk;
 }
 
 async function main(): Promise<void> {
-  const jobs = Number(values.jobs ?? (values.long ? 1 : JOBS));
+  const all = await allRuns();
+  const runs = select(all);
+  const jobs = Number(values.jobs ?? (share !== undefined ? SHARE_JOBS : runs.some(({ long }) => long) ? 1 : JOBS));
   if (!Number.isInteger(jobs) || jobs < 1) refuse('--jobs needs a positive whole number.');
-  const names = select(await tier());
-  const total = names.length;
-  if (total === 0) refuse('No test file is built. Run "npm run setup".');
-  const timeoutSeconds = values.long ? LONG_TIMEOUT_SECONDS : TIMEOUT_SECONDS;
+  if (share !== undefined) print(`Share ${share} of ${SHARES}. To repeat it at this commit: npm test -- --share ${share}`);
+  if (values.list) {
+    for (const run of runs) print(`${label(run)} (${[`${run.seconds} s`, ...run.needs].join(', ')})`);
+    return;
+  }
+  if (share !== undefined) install(runs);
   const failed: string[] = [];
-  const work = async (waiting: string[]): Promise<void> => {
-    for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
-      const outcome = await runTestFile(join(built, name + SUFFIX), environment(name), timeoutSeconds);
-      if (!outcome.passed) failed.push(name);
-      report(name, outcome);
+  const measured = new Map<TestRun, number>();
+  const work = async (waiting: TestRun[]): Promise<void> => {
+    for (let run = waiting.shift(); run !== undefined; run = waiting.shift()) {
+      const outcome = await execute(run);
+      if (!report(run, outcome)) failed.push(label(run));
+      else if (skipReasons(outcome.stdout).every(isUnavoidable)) measured.set(run, outcome.seconds);
     }
   };
-  const together = names.filter((name) => !RUN_ALONE.has(name));
+  const together = runs.filter(({ alone }) => !alone);
   await Promise.all(Array.from({ length: jobs }, () => work(together)));
-  await work(names.filter((name) => RUN_ALONE.has(name)));
+  await work(runs.filter(({ alone }) => alone));
+  if (values.record) await recordDurations(all, measured);
   if (failed.length > 0) print(`\nFailed: ${failed.join(' ')}`);
+  const total = runs.length;
   print(`\n${total} test files in ${(performance.now() / 1000).toFixed(0)} s: ${total - failed.length} passed, ${failed.length} failed`);
   process.exitCode = failed.length === 0 ? 0 : 1;
 }

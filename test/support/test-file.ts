@@ -30,3 +30,26 @@ export async function runTestFile(path: string, env: NodeJS.ProcessEnv, timeoutS
     stderr: signal === null ? stderr : `${stderr}The test process was ended by ${signal}.`,
   };
 }
+
+/** Returns the reasons for which TAP output skips tests or a whole plan. */
+export function skipReasons(tap: string): string[] {
+  const skips = tap.matchAll(/^(?: *ok .* # SKIP|1\.\.0 #(?: SKIP)?) ?(.*)$/gm);
+  return [...new Set([...skips].map(([, reason = '']) => reason || 'no reason given'))];
+}
+
+/** The tier, the kernel, the machine's permissions or a shallow clone cause these skips. */
+const UNAVOIDABLE = [
+  /^long tier only$/,
+  /^root may write everywhere$/,
+  /\bLinux \d/,
+  /^no memory cgroup/,
+  // Only the long run of that test installs systemd.
+  /^needs systemd-analyze$/,
+  /knows no immutable files$/,
+  /^other users cannot run this checkout$/,
+  /^systemd-nspawn does not work here/,
+  /^this checkout does not have commit/,
+];
+
+/** Whether no installation would prevent a skip with this reason. */
+export const isUnavoidable = (reason: string): boolean => UNAVOIDABLE.some((pattern) => pattern.test(reason));

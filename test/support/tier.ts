@@ -1,5 +1,5 @@
 /**
- * Lets one test file serve both tiers: `npm test` runs a few of its cases, and `npm run test:long` runs all of them.
+ * Lets one test file serve both tiers: the everyday tier runs a few of its cases, and `npm run test:long` runs all of them.
  * The runner adds a test file to the long tier if that file imports this module, so only test files may import it.
  */
 
