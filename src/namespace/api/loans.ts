@@ -1,4 +1,4 @@
-/** Loans let the extents of one partition refer to blobs that another one stores. ../loans/README.md has the design. */
+/** Loans let the extents of one partition refer to blobs that another one stores. partitioning/loans/README.md has the design. */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { BlobSource } from '../../storage/api/direct.js';

@@ -1,4 +1,4 @@
-/** The rules by which a bucket's changes go to targets, and what the S3 front end needs of the outbox. ../outbox/README.md has the design. */
+/** The rules by which a bucket's changes go to targets, and what the S3 front end needs of the outbox. See objects/outbox/README.md. */
 import * as v from 'valibot';
 import type { Cancel } from '../../base/async/clock.js';
 import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';

@@ -1,4 +1,4 @@
-/** Shows backups and replicas on the console's overview. The test adds their reports to the status of a real pool. */
+/** Shows backups and mirrors on the console's overview. The test adds their reports to the status of a real pool. */
 import t from 'tap';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots } from '../../e2e/console/rig.js';
 import { sampleCopies } from '../../monitoring/copies.js';
@@ -9,7 +9,7 @@ t.test('the overview shows the state of each copy', { ...needsChromium, timeout:
   await pool.mount();
   const page = await (await ConsoleRig.create(t, pool)).operator(t);
   await page.getByRole('heading', { name: 'The pool is healthy.' }).waitFor();
-  t.equal(await page.getByRole('table', { name: /Backups|Replicas/ }).count(), 0);
+  t.equal(await page.getByRole('table', { name: /Backups|Mirrors/ }).count(), 0);
 
   const status = await pool.status();
   t.has(status, { backups: [], replicas: [] });

@@ -34,7 +34,7 @@ export class Pending {
   }
 }
 
-interface Destination {
+interface PackSink {
   readonly objects: Objects;
   readonly parityShards: number;
 }
@@ -104,7 +104,7 @@ export class PackBuilder {
    * @param ranges the offsets that the appended bytes have
    */
   async upload(
-    to: Destination,
+    to: PackSink,
     id: PackId,
     ranges: Ranges,
     { first, copies }: { readonly first: number; readonly copies: number },
@@ -134,7 +134,7 @@ export class PackWriter {
   readonly #spare: Buffer[] = [];
 
   constructor(
-    private readonly store: Destination & { readonly sealer: Sealer; readonly random: Random },
+    private readonly store: PackSink & { readonly sealer: Sealer; readonly random: Random },
     /** New packs get this number. */
     public run: number,
     private readonly frameBytes: number,
