@@ -9,10 +9,10 @@ import { CHANGE_STEP_ROWS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import type { Row } from '../index/api/index-store.js';
 import { pages } from '../index/kv/pages.js';
-import { FIRST_COOKIE } from '../index/schema/dirent-row.js';
-import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
+import { type InodeRow, ROOT_INO, changedInode } from '../index/schema/inode-row.js';
 import { inodeKey, orphanKey, parseGarbageKey, parseNumberKey, tableRange, TABLES } from '../index/schema/tables.js';
 import { decodeNumber, decodeWriteBack } from '../index/schema/work-rows.js';
+import { emptyInode } from './inodes/inode-writer.js';
 import type { MetadataTransaction } from './transactions/metadata-transaction.js';
 import { dropGarbage, cutStep } from './content/content.js';
 import type { MetadataStore } from './transactions/metadata-store.js';
@@ -25,31 +25,7 @@ import { exemptFromLocks } from './transactions/lock-changes.js';
 
 /** Returns the row of the root directory of a new pool. */
 export function newRoot(now: Time): InodeRow {
-  return {
-    ino: ROOT_INO,
-    mode: S_IFDIR | 0o755,
-    links: 2,
-    uid: 0,
-    gid: 0,
-    rdev: 0,
-    size: 0,
-    allocatedBytes: 0,
-    generation: 0,
-    flags: 0,
-    parent: ROOT_INO,
-    nextCookie: FIRST_COOKIE,
-    atime: now,
-    mtime: now,
-    ctime: now,
-    btime: now,
-    quota: 0,
-    changes: 0,
-    etag: '',
-    cookie: 0,
-    version: 0,
-    lockedUntilMs: 0,
-    writer: '',
-  };
+  return changedInode(emptyInode(ROOT_INO, S_IFDIR | 0o755, now), { parent: ROOT_INO });
 }
 
 /** Creates the root directory if it does not exist. */

@@ -23,20 +23,19 @@ import {
   UNCHARGED,
 } from '../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../index/schema/object-rows.js';
-import { orphanKey, packableKey, parseXattrKey, xattrKey, xattrRange } from '../index/schema/tables.js';
+import { orphanKey, parseXattrKey, xattrKey, xattrRange } from '../index/schema/tables.js';
 import { encodeNumber } from '../index/schema/work-rows.js';
+import { allocateInode, isPackable, withExtents } from '../namespace/inodes/inode-writer.js';
 import type { RemoteContent } from '../storage/api/direct.js';
 import type { Storage, StoredBlob } from '../storage/api/storage.js';
 import type { Activity } from '../namespace/api/activity.js';
 import { S_IFREG } from '../namespace/api/modes.js';
 import type { Draft, ObjectReader, OwnDraft, Owner } from '../namespace/api/object-store.js';
 import type { BlobWriter } from '../namespace/content/blob-writer.js';
-import { putExtent } from '../namespace/content/content.js';
 import { extentsToCopy } from '../namespace/files/ranges.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
 import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import { OBJECT_DIRECT_BYTES_MIN } from './limits.js';
-import { PACK_EXTENT_BYTES_MIN } from '../namespace/limits.js';
 import type { Packer } from '../namespace/packing/packer.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
@@ -312,32 +311,20 @@ export class ContentDraft implements OwnDraft {
   }
 
   #newInode(change: MetadataTransaction): InodeRow {
-    const now = this.#options.clock.now();
-    const times = { atime: now, mtime: now, ctime: now, btime: now };
-    const empty = { size: 0, allocatedBytes: 0, generation: 0, changes: 0, etag: '', version: 0, lockedUntilMs: 0 };
-    const unnamed = { links: 0, uid: 0, gid: 0, rdev: 0, flags: 0, parent: 0, cookie: 0, nextCookie: 0, quota: 0 };
-    const writer = change.ownerQuotas.writerOf(UNCHARGED);
-    change.count(1, 0);
-    return withClass({ ino: change.newIno(), mode: S_IFREG | 0o600, writer, ...unnamed, ...empty, ...times }, this.storageClass);
+    const row = allocateInode(change, S_IFREG | 0o600, 0, this.#options.clock.now());
+    row.writer = change.ownerQuotas.writerOf(UNCHARGED);
+    return withClass(row, this.storageClass);
   }
 
   #append(change: MetadataTransaction, row: InodeRow, extents: readonly Extent[], size: number): InodeRow {
     const { packer } = this.#options;
-    const { ino, generation } = row;
-    const sum = (list: readonly Extent[]): number => list.reduce((total, { bytes }) => total + bytes, 0);
-    for (const extent of extents) putExtent(change, row, extent);
-    change.count(0, sum(extents));
-    const grown = changedInode(row, { size, allocatedBytes: row.allocatedBytes + sum(extents) });
-    change.putInode(grown);
-    const packable = extents.filter(({ kind, bytes }) => kind === 'inline' && bytes > PACK_EXTENT_BYTES_MIN);
-    if (packable.length === 0) return grown;
-    change.put(packableKey(ino), encodeNumber(0));
-    const bytes = sum(packable);
-    const fresh = packable.map((extent) => ({ offset: extent.offset, bytes: extent.bytes }));
-    change.onCommit(() => {
-      if (row.allocatedBytes === 0) packer.note(bytes, { ino, generation, extents: fresh, bytes });
+    const noteCopied = (ino: number, bytes: number): void => {
+      const fresh = extents.filter(isPackable).map((extent) => ({ offset: extent.offset, bytes: extent.bytes }));
+      if (row.allocatedBytes === 0) packer.note(bytes, { ino, generation: row.generation, extents: fresh, bytes });
       else packer.noteCopied(ino, bytes);
-    });
+    };
+    const grown = changedInode(withExtents(change, row, extents, { noteCopied }), { size });
+    change.putInode(grown);
     return grown;
   }
 

@@ -26,13 +26,12 @@ export async function checkAccounts(reading: Reading, findings: Findings): Promi
       findings.add('account-missing', {}, `S3 refuses the ${holder}, because the ${kind} "${name}" does not exist; ${remedy}`);
     }
   };
-  for await (const { name, groups, policies } of rowsOf(reading, TABLES.user, rows.decodeUser)) {
+  for await (const { name, groups, policies } of rowsOf(reading, 'user')) {
     needs(`user "${name}"`, 'group', groups);
     needs(`user "${name}"`, 'policy', policies);
   }
-  for await (const { name, policies } of rowsOf(reading, TABLES.group, rows.decodeGroup))
-    needs(`members of group "${name}"`, 'policy', policies);
-  for await (const role of rowsOf(reading, TABLES.role, rows.decodeRole)) {
+  for await (const { name, policies } of rowsOf(reading, 'group')) needs(`members of group "${name}"`, 'policy', policies);
+  for await (const role of rowsOf(reading, 'role')) {
     needs(`role "${role.name}"`, 'policy', role.policies);
     for (const kind of ['user', 'group'] as const)
       for (const name of role[TRUSTED[kind]].filter((each) => !known[kind].has(each))) {
@@ -40,7 +39,7 @@ export async function checkAccounts(reading: Reading, findings: Findings): Promi
         findings.add('trust-stray', {}, message, 'the role no longer trusts that name', untrust(role.name, kind, name));
       }
   }
-  for await (const { id, user } of rowsOf(reading, TABLES.accessKey, rows.decodeAccessKey))
+  for await (const { id, user } of rowsOf(reading, 'accessKey'))
     if (!known.user.has(user))
       findings.add('key-stray', {}, `the user of access key ${id} does not exist`, 'the key is removed', dropRow(rows.accessKeyKey(id)));
 }

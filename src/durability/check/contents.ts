@@ -10,7 +10,7 @@ import { garbageKey, inodeKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { S_IFREG } from '../../namespace/api/modes.js';
 import type { Findings } from './finding.js';
-import { adopt, changeInode } from './repairs.js';
+import { adopt, changeInode, madeInode } from './repairs.js';
 import { extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from '../survey/rows.js';
 
 /** The totals of the extents of one content. */
@@ -109,26 +109,7 @@ function unowned(findings: Findings, row: InodeRow | undefined, { ino, generatio
       if ((await change.get(inodeKey(ino))) !== undefined) return false;
       const root = await change.inode(1);
       if (root === undefined) return false;
-      const made: InodeRow = {
-        ...root,
-        ino,
-        mode: S_IFREG | 0o600,
-        links: 1,
-        uid: 0,
-        gid: 0,
-        size: end,
-        allocatedBytes: bytes,
-        generation,
-        flags: 0,
-        parent: 0,
-        nextCookie: 0,
-        changes: 0,
-        etag: '',
-        cookie: 0,
-        version: 0,
-        lockedUntilMs: 0,
-        btime: undefined,
-      };
+      const made = { ...madeInode(root, ino, S_IFREG | 0o600), links: 1, size: end, allocatedBytes: bytes, generation };
       return adopt(ino, made)(change);
     },
   );

@@ -20,13 +20,14 @@ import {
   unverifiedLoansKey,
 } from '../../index/schema/pool-rows.js';
 import { encodeMirror } from '../../index/schema/mirror-rows.js';
-import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
+import { inodeKey, parseGarbageKey, parseStagedBlobKey, parseNumberKey } from '../../index/schema/tables.js';
+import { type TableName, type TablesWith, traitsOf } from '../../index/schema/traits.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { lostTrustPolicy, lostUser } from '../../objects/accounts/account-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import type { Repair } from './finding.js';
-import { DECODERS } from '../survey/rows.js';
+import { verifyRow } from '../survey/rows.js';
 import { recreateSnapshot } from './snapshots.js';
 import { parseLoanKey } from '../../index/schema/blob-rows.js';
 
@@ -36,122 +37,80 @@ export interface Remedy {
   readonly apply: Repair;
 }
 
-/** Tables whose rows follow from other rows, or are rewritten when they are needed. */
-const DERIVED: ReadonlySet<number> = new Set([
-  TABLES.order,
-  TABLES.references,
-  TABLES.endangered,
-  TABLES.packable,
-  TABLES.savedPackable,
-  TABLES.snapshotTotals,
-  TABLES.change,
-  TABLES.orphan,
-  TABLES.diskOut,
-  TABLES.lockedEntry,
-  TABLES.endedUpload,
-  TABLES.versionLink,
-  TABLES.layout,
-  TABLES.movedLink,
-  TABLES.borrowed,
-  TABLES.borrowedId,
-  TABLES.chunkHash,
-  TABLES.examined,
-]);
+/** A text describes the removal of the row. */
+type Rule = string | ((key: Buffer) => Remedy | undefined);
+/** A repair here would lose data, or another rule makes it. */
+type Unrepaired = 'inode' | 'dirent' | 'extent' | 'symlink' | 'xattr' | 'blob' | 'savedRow' | 'counters' | 'job';
+
+const QUOTA_LOST = 'the quota is removed; you must set it again';
+const permissionsLost = (key: Buffer): Remedy =>
+  dropped(key, `"${parseAccountKey(key)}" is removed; S3 refuses the users and roles that need it until you create it again`);
+const CHECKSUM_LOST = 'the object loses its S3 checksum or its list of parts, and keeps its content';
+const EVENTS_LOST = 'the row is removed, and its events are lost; "ostraka target resync" finds what replication has missed';
+const fromKey = (key: Buffer): Remedy => rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
+
+const RULES: Partial<Record<TableName, Rule>> = {
+  writeBack: 'the unfinished write-back is removed, and its staged blobs are checked next',
+  stagedBlob: (key) => (attempt(() => parseStagedBlobKey(key)) === undefined ? undefined : fromKey(key)),
+  lent: (key) =>
+    attempt(() => parseLoanKey(key)) === undefined
+      ? dropped(key, 'the row is removed, and the other partitions are asked what they borrow')
+      : fromKey(key),
+  free: (key) =>
+    dropped(key, 'the row is removed, and the next mount searches the disks for unused records', [cleanStopKey(), lastSearchKey()]),
+  garbage,
+  setting,
+  quota: QUOTA_LOST,
+  ownerQuota: QUOTA_LOST,
+  quotaWalk: 'the row is removed, and quota usage is checked next',
+  bucket: 'the bucket is removed and its files stay; publish them again with "ostraka bucket create --path"',
+  user: (key) =>
+    rewritten(key, `the user "${parseAccountKey(key)}" stays disabled, without its policies, groups, uid and gid`, async () =>
+      encodeUser(lostUser(parseAccountKey(key))),
+    ),
+  deletedUser: (key) => rewritten(key, 'the row is rebuilt from its key', async () => encodeDeletedUser()),
+  group: permissionsLost,
+  policy: permissionsLost,
+  role: (key) => dropped(key, `the role "${parseAccountKey(key)}" is removed; you must create it again`),
+  provider: (key) => dropped(key, `the provider "${parseAccountKey(key)}" is removed; you must add it again`),
+  trustPolicy: (key) =>
+    rewritten(key, `nobody can assume the role "${parseAccountKey(key)}" with a token until you set its trust policy`, async () =>
+      encodeTrustPolicy(lostTrustPolicy(parseAccountKey(key))),
+    ),
+  accessKey: 'the row is removed; make a new access key with "ostraka key create"',
+  object: CHECKSUM_LOST,
+  objectParts: CHECKSUM_LOST,
+  upload: 'the unfinished multipart upload is removed, and its parts are checked next',
+  part: 'the part is removed from its multipart upload, and its content is moved to /lost+found',
+  version: 'the row is removed; an older version is restored from its inode, and a delete marker is lost',
+  storageClass: 'the definition of a storage class is removed; its data stays as it is, and its files belong to STANDARD',
+  diskGroup: 'the disk leaves its group; put it back with "ostraka disk group"',
+  conversion: 'the row is removed; "ostraka class convert" finds the data that still has to be converted',
+  classWalk: 'the row is removed; you must repeat the last "ostraka class set"',
+  snapshot,
+  replica: mirror,
+  received: 'the snapshot stays, but no later transfer can continue from it',
+  binding: 'the row is removed; a transfer that needs it is undone, and must be sent again',
+  target: 'the target is removed; add it again under the same name, and it receives its backlog',
+  queued: EVENTS_LOST,
+  eventWalk: EVENTS_LOST,
+  replication: 'the version loses its replication status; "ostraka target resync" copies it again',
+  unannounced: (key) =>
+    attempt(() => parseNumberKey(key)) === undefined ? dropped(key, 'the row is removed, and the event of a file is lost') : fromKey(key),
+  savedRange: 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data',
+} satisfies Record<Exclude<TableName, TablesWith<'derived', true> | Unrepaired>, Rule>;
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */
-export function remedyOf(table: number, key: Buffer): Remedy | undefined {
-  if (DERIVED.has(table)) return dropped(key, 'the row is removed, and rebuilt from other rows if it is needed');
-  switch (table) {
-    case TABLES.writeBack:
-      return dropped(key, 'the unfinished write-back is removed, and its staged blobs are checked next');
-    case TABLES.stagedBlob:
-      if (attempt(() => parseStagedBlobKey(key)) === undefined) return undefined;
-      return rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
-    case TABLES.lent:
-      if (attempt(() => parseLoanKey(key)) === undefined)
-        return dropped(key, 'the row is removed, and the other partitions are asked what they borrow');
-      return rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
-    case TABLES.free:
-      return dropped(key, 'the row is removed, and the next mount searches the disks for unused records', [
-        cleanStopKey(),
-        lastSearchKey(),
-      ]);
-    case TABLES.garbage:
-      return garbage(key);
-    case TABLES.setting:
-      return setting(key);
-    case TABLES.quota:
-    case TABLES.ownerQuota:
-      return dropped(key, 'the quota is removed; you must set it again');
-    case TABLES.quotaWalk:
-      return dropped(key, 'the row is removed, and quota usage is checked next');
-    case TABLES.bucket:
-      return dropped(key, 'the bucket is removed and its files stay; publish them again with "ostraka bucket create --path"');
-    case TABLES.user:
-      return rewritten(key, `the user "${parseAccountKey(key)}" stays disabled, without its policies, groups, uid and gid`, async () =>
-        encodeUser(lostUser(parseAccountKey(key))),
-      );
-    case TABLES.deletedUser:
-      return rewritten(key, 'the row is rebuilt from its key', async () => encodeDeletedUser());
-    case TABLES.group:
-    case TABLES.policy:
-      return dropped(key, `"${parseAccountKey(key)}" is removed; S3 refuses the users and roles that need it until you create it again`);
-    case TABLES.role:
-      return dropped(key, `the role "${parseAccountKey(key)}" is removed; you must create it again`);
-    case TABLES.provider:
-      return dropped(key, `the provider "${parseAccountKey(key)}" is removed; you must add it again`);
-    case TABLES.trustPolicy:
-      return rewritten(key, `nobody can assume the role "${parseAccountKey(key)}" with a token until you set its trust policy`, async () =>
-        encodeTrustPolicy(lostTrustPolicy(parseAccountKey(key))),
-      );
-    case TABLES.accessKey:
-      return dropped(key, 'the row is removed; make a new access key with "ostraka key create"');
-    case TABLES.object:
-    case TABLES.objectParts:
-      return dropped(key, 'the object loses its S3 checksum or its list of parts, and keeps its content');
-    case TABLES.upload:
-      return dropped(key, 'the unfinished multipart upload is removed, and its parts are checked next');
-    case TABLES.part:
-      return dropped(key, 'the part is removed from its multipart upload, and its content is moved to /lost+found');
-    case TABLES.version:
-      return dropped(key, 'the row is removed; an older version is restored from its inode, and a delete marker is lost');
-    case TABLES.storageClass:
-      return dropped(key, 'the definition of a storage class is removed; its data stays as it is, and its files belong to STANDARD');
-    case TABLES.diskGroup:
-      return dropped(key, 'the disk leaves its group; put it back with "ostraka disk group"');
-    case TABLES.conversion:
-      return dropped(key, 'the row is removed; "ostraka class convert" finds the data that still has to be converted');
-    case TABLES.classWalk:
-      return dropped(key, 'the row is removed; you must repeat the last "ostraka class set"');
-    case TABLES.snapshot:
-      return snapshot(key);
-    case TABLES.replica:
-      return mirror(key);
-    case TABLES.received:
-      return dropped(key, 'the snapshot stays, but no later transfer can continue from it');
-    case TABLES.binding:
-      return dropped(key, 'the row is removed; a transfer that needs it is undone, and must be sent again');
-    case TABLES.target:
-      return dropped(key, 'the target is removed; add it again under the same name, and it receives its backlog');
-    case TABLES.queued:
-    case TABLES.eventWalk:
-      return dropped(key, 'the row is removed, and its events are lost; "ostraka target resync" finds what replication has missed');
-    case TABLES.replication:
-      return dropped(key, 'the version loses its replication status; "ostraka target resync" copies it again');
-    case TABLES.unannounced:
-      if (attempt(() => parseNumberKey(key)) === undefined) return dropped(key, 'the row is removed, and the event of a file is lost');
-      return rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
-    case TABLES.savedRange:
-      return dropped(key, 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data');
-    default:
-      return undefined;
-  }
+export function remedyOf(key: Buffer): Remedy | undefined {
+  const table = traitsOf(key);
+  const rule = table?.derived ? 'the row is removed, and rebuilt from other rows if it is needed' : table && RULES[table.name];
+  return typeof rule === 'string' ? dropped(key, rule) : rule?.(key);
 }
 
 /** Whether the row still exists and is still damaged. */
 async function isDamaged(tx: MetadataTransaction, key: Buffer): Promise<boolean> {
   const value = await tx.get(key);
-  return value !== undefined && attempt(() => ({ decoded: DECODERS.get(key[0] ?? 0)?.({ key, value }) })) === undefined;
+  return value !== undefined && attempt(() => verifyRow({ key, value })) === undefined;
 }
 
 function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Remedy {

@@ -6,42 +6,19 @@
 import { Buffer } from 'node:buffer';
 import { DecodeError, attempt } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
+import { parseDirent } from '../../index/schema/dirent-row.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
 import { decodePart, decodeUpload, partsIdOf } from '../../index/schema/object-rows.js';
 import type { Row } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { countersKey, parseNumberKey, TABLES } from '../../index/schema/tables.js';
+import { traitsOf } from '../../index/schema/traits.js';
 import { decodeVersion } from '../../index/schema/version-rows.js';
 import { decodeCounters, type Counters } from '../../index/schema/work-rows.js';
 import { remedyOf } from './damaged-rows.js';
 import type { Findings } from './finding.js';
-import { DECODERS, pagesOf, parseDirent, type Reading } from '../survey/rows.js';
+import { pagesOf, type Reading, verifyRow } from '../survey/rows.js';
 
-/** Tables whose keys begin with the number of an inode, or with the id of an upload or a snapshot, which comes from the same counter. */
-const BY_INODE: ReadonlySet<number> = new Set([
-  TABLES.inode,
-  TABLES.dirent,
-  TABLES.order,
-  TABLES.extent,
-  TABLES.garbage,
-  TABLES.packable,
-  TABLES.symlink,
-  TABLES.xattr,
-  TABLES.orphan,
-  TABLES.quota,
-  TABLES.quotaWalk,
-  TABLES.object,
-  TABLES.objectParts,
-  TABLES.upload,
-  TABLES.part,
-  TABLES.endedUpload,
-  TABLES.version,
-  TABLES.versionLink,
-  TABLES.snapshot,
-  TABLES.change,
-  TABLES.replica,
-  TABLES.received,
-]);
 /** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
 
@@ -60,34 +37,6 @@ export interface Census {
   readonly damaged: ReadonlySet<number>;
 }
 
-/** The names of the tables in ../../index/schema/README.md, where they differ from the identifiers. */
-const SCHEMA_NAMES: Partial<Record<number, string>> = {
-  [TABLES.stagedBlob]: 'staged blob',
-  [TABLES.borrowedId]: 'borrowed id',
-  [TABLES.quotaWalk]: 'quota walk',
-  [TABLES.ownerQuota]: 'owner quota',
-  [TABLES.writeBack]: 'write-back',
-  [TABLES.diskOut]: 'offline disk',
-  [TABLES.lockedEntry]: 'locked entry',
-  [TABLES.versionLink]: 'version link',
-  [TABLES.snapshotTotals]: 'snapshot totals',
-  [TABLES.savedRow]: 'saved row',
-  [TABLES.savedRange]: 'saved range',
-  [TABLES.savedPackable]: 'saved packable',
-  [TABLES.accessKey]: 'access key',
-  [TABLES.deletedUser]: 'deleted user',
-  [TABLES.objectParts]: 'object parts',
-  [TABLES.endedUpload]: 'ended upload',
-  [TABLES.received]: 'received state',
-  [TABLES.queued]: 'queued event',
-  [TABLES.unannounced]: 'unannounced file',
-  [TABLES.movedLink]: 'moved link',
-  [TABLES.chunkHash]: 'chunk hash',
-  [TABLES.examined]: 'examined blob',
-  [TABLES.eventWalk]: 'event walk',
-};
-const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));
-
 export async function checkEncoding(reading: Reading, findings: Findings): Promise<Census> {
   const tables = new Set<number>();
   const damaged = new Set<number>();
@@ -99,11 +48,10 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
       const tag = row.key[0] ?? 0;
       tables.add(tag);
       if (tag === TABLES.blob) blobs++;
-      if (!names.has(tag)) unknown.set(tag, (unknown.get(tag) ?? 0) + 1);
+      if (traitsOf(row.key) === undefined) unknown.set(tag, (unknown.get(tag) ?? 0) + 1);
       highestNumber = Math.max(highestNumber, numberIn(row));
-      const decode = DECODERS.get(tag);
       // The counters have a rule of their own.
-      if (decode === undefined || tag === TABLES.counters) continue;
+      if (tag === TABLES.counters) continue;
       if (tag === TABLES.inode) {
         const ino = attempt(() => parseNumberKey(row.key));
         const inode = ino === undefined ? undefined : attempt(() => decodeInode(ino, row.value));
@@ -113,7 +61,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
         highestIno = Math.max(highestIno, ino ?? 0);
       }
       try {
-        decode(row);
+        verifyRow(row);
       } catch (error) {
         if (!(error instanceof DecodeError)) throw error;
         damaged.add(tag);
@@ -132,7 +80,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
 /** Returns the largest inode number in a row, or 0 if there is none or it cannot be read. */
 function numberIn(row: Row): number {
   const tag = row.key[0] ?? 0;
-  if (!BY_INODE.has(tag)) return 0;
+  if (traitsOf(row.key)?.byInode !== true) return 0;
   const numbers = [attempt(() => new KeyReader(row.key).number())];
   if (tag === TABLES.dirent) numbers.push(attempt(() => parseDirent(row).ino));
   if (tag === TABLES.upload) numbers.push(attempt(() => partsIdOf(decodeUpload(row))));
@@ -143,10 +91,10 @@ function numberIn(row: Row): number {
 }
 
 function damagedRow(findings: Findings, table: number, key: Buffer, reason: string): void {
-  const what = `a row of the index table "${names.get(table) ?? '?'}" (key ${key.toString('hex')}) is damaged: ${reason}`;
+  const what = `a row of the index table "${traitsOf(key)?.title ?? '?'}" (key ${key.toString('hex')}) is damaged: ${reason}`;
   const ino = table === TABLES.inode ? attempt(() => parseNumberKey(key)) : undefined;
   const place = ino === undefined ? {} : { ino };
-  const remedy = remedyOf(table, key);
+  const remedy = remedyOf(key);
   findings.add('row-damaged', place, what, remedy?.repair, remedy?.apply);
 }
 

@@ -1,8 +1,7 @@
 /** Checks that the two rows of each borrowed blob agree, and asks the lenders whether they can read the data. blobs.ts counts the references. */
 import type { BlobId } from '../../base/data/ids.js';
-import { borrowedIdKey, borrowedKey, encodeLoan, parseLoanKey, usedKey } from '../../index/schema/blob-rows.js';
-import { TABLES } from '../../index/schema/tables.js';
-import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
+import { borrowedIdKey, borrowedKey, encodeLoan, usedKey } from '../../index/schema/blob-rows.js';
+import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { borrowedRow } from '../../namespace/transactions/locations.js';
 import { borrowedBlobs, rowsOf, type Reading } from '../survey/rows.js';
@@ -37,8 +36,7 @@ export async function checkLoans(reading: Reading, findings: Findings): Promise<
       const key = location?.loan && borrowedIdKey(location.loan.lender, location.loan.blob);
       if (key !== undefined && (await view.get(key)) === undefined) report(blob, key, encodeNumber(blob));
     }
-  const ids = rowsOf(reading, TABLES.borrowedId, ({ key, value }) => [...parseLoanKey(key), decodeNumber(value)] as const);
-  for await (const [lender, blob, local] of ids)
+  for await (const [[lender, blob], local] of rowsOf(reading, 'borrowedId'))
     if ((await borrowedRow(view, local)) === undefined)
       report(local, usedKey(local), encodeLoan({ lender, blob, storageClass: 0, layout: '', hint: new Uint8Array() }));
 }

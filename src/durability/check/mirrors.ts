@@ -2,18 +2,9 @@
 import type { Buffer } from 'node:buffer';
 import { attempt } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
-import {
-  decodeReceived,
-  decodeMirror,
-  encodeMirror,
-  type Receipt,
-  receivedKey,
-  mirrorKey,
-  type MirrorRow,
-} from '../../index/schema/mirror-rows.js';
+import { decodeMirror, encodeMirror, type Receipt, receivedKey, mirrorKey, type MirrorRow } from '../../index/schema/mirror-rows.js';
 import { decodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
-import { orphanKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
-import { decodeNumber } from '../../index/schema/work-rows.js';
+import { orphanKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { dropContent } from '../../namespace/content/content.js';
 import { isChanging, SPOOL_SESSION, isStagedRestore } from '../../namespace/transactions/mirror-set.js';
@@ -24,7 +15,7 @@ import { dropRow } from './repairs.js';
 
 export async function checkMirrors(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
   const receipts: Receipt[] = [];
-  for await (const mirror of rowsOf(reading, TABLES.replica, decodeMirror)) {
+  for await (const mirror of rowsOf(reading, 'replica')) {
     await checkMirror(reading, findings, mirror);
     if (mirror.receipt !== undefined) receipts.push(mirror.receipt);
   }
@@ -85,7 +76,7 @@ function discard(directory: number, lost: number): Repair {
 }
 
 async function checkReceived(reading: Reading, findings: Findings): Promise<void> {
-  for await (const { directory, snapshot } of rowsOf(reading, TABLES.received, decodeReceived)) {
+  for await (const { directory, snapshot } of rowsOf(reading, 'received')) {
     if ((await reading.view.get(snapshotKey(snapshot))) !== undefined) continue;
     const message = `a received state of directory ${directory} is recorded for snapshot ${snapshot}, which does not exist`;
     const drop = dropRow(receivedKey(directory, snapshot));
@@ -96,8 +87,7 @@ async function checkReceived(reading: Reading, findings: Findings): Promise<void
 }
 
 async function checkSpools(reading: Reading, findings: Findings, inUse: ReadonlySet<number>): Promise<void> {
-  const orphans = rowsOf(reading, TABLES.orphan, ({ key, value }) => ({ ino: parseNumberKey(key), session: decodeNumber(value) }));
-  for await (const { ino, session } of orphans) {
+  for await (const [ino, session] of rowsOf(reading, 'orphan')) {
     const row = session === SPOOL_SESSION && !inUse.has(ino) ? await inodeAt(reading, ino) : undefined;
     // The rules for names report the mark of an inode that is missing or has a name.
     if (typeof row !== 'object' || row.links > 0) continue;

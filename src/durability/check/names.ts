@@ -4,9 +4,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { attempt } from '../../base/data/bytes.js';
-import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
+import { decodeDirent, decodeOrder, type Dirent } from '../../index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import { decodePart } from '../../index/schema/object-rows.js';
 import { XATTRS_GENERATION } from '../../index/schema/snapshot-rows.js';
 import {
   direntKey,
@@ -23,13 +22,13 @@ import {
   xattrRange,
   garbageKey,
 } from '../../index/schema/tables.js';
-import { decodeVersion, versionLinkKey } from '../../index/schema/version-rows.js';
+import { versionLinkKey } from '../../index/schema/version-rows.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { dropXattrs } from '../../namespace/content/content.js';
 import { CHECK_INODES_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
-import { dirents, inodeAt, inodes, keysOf, orders, Peeked, rowsOf, type Dirent, type Order, type Reading } from '../survey/rows.js';
+import { dirents, inodeAt, inodes, keysOf, orders, Peeked, rowsOf, type Order, type Reading } from '../survey/rows.js';
 
 const REMOVED = 'the entry is removed';
 
@@ -180,7 +179,7 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
     if (type === S_IFDIR) links[folder] = (links[folder] ?? 0) + 1;
   }
   // The row of a part of a multipart upload, or of an older version, is the only link of its inode.
-  for (const hidden of [rowsOf(reading, TABLES.part, decodePart), rowsOf(reading, TABLES.version, decodeVersion)])
+  for (const hidden of [rowsOf(reading, 'part'), rowsOf(reading, 'version')])
     for await (const { ino } of hidden) {
       const target = ino - first;
       if (target < 0 || target >= count) continue;

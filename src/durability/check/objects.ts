@@ -1,6 +1,6 @@
 /** Checks the rows of the S3 API: buckets, the checksums of objects, and multipart uploads. No repair changes a file. */
-import { bucketKey, decodeBucket, layoutKey } from '../../index/schema/bucket-rows.js';
-import { decodePart, decodeUpload, endedUploadKey, objectKey, objectPartsKey, partKey, uploadKey } from '../../index/schema/object-rows.js';
+import { bucketKey, layoutKey } from '../../index/schema/bucket-rows.js';
+import { endedUploadKey, objectKey, objectPartsKey, partKey, uploadKey } from '../../index/schema/object-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
@@ -28,7 +28,7 @@ export async function checkObjects(reading: Reading, findings: Findings, { damag
   await checkObjectRows(reading, findings, 'objectParts', objectPartsKey);
   // A damaged row may be the one that another row needs.
   if (!damaged.has(TABLES.bucket))
-    for await (const { bucket, key, id, partsId = id } of rowsOf(reading, TABLES.upload, decodeUpload))
+    for await (const { bucket, key, id, partsId = id } of rowsOf(reading, 'upload'))
       if (!buckets.has(bucket))
         findings.add('upload-stray', {}, `multipart upload ${id} has no bucket`, ABORTED, abort(partsId, uploadKey(bucket, key, id)));
   if (!damaged.has(TABLES.upload)) await checkParts(reading, findings);
@@ -37,7 +37,7 @@ export async function checkObjects(reading: Reading, findings: Findings, { damag
 /** Returns the directories of the buckets. */
 async function checkBuckets(reading: Reading, findings: Findings): Promise<Set<number>> {
   const directories = new Set<number>();
-  for await (const { name, directory } of rowsOf(reading, TABLES.bucket, decodeBucket)) {
+  for await (const { name, directory } of rowsOf(reading, 'bucket')) {
     const row = await inodeAt(reading, directory);
     const exists = row === 'damaged' || (row !== undefined && isDirectory(row.mode));
     if (exists && !directories.has(directory)) directories.add(directory);
@@ -67,12 +67,11 @@ async function checkObjectRows(
 async function checkParts(reading: Reading, findings: Findings): Promise<void> {
   const known = new Set<number>();
   let end = 0;
-  for await (const { upload, number, ino } of rowsOf(reading, TABLES.part, decodePart)) {
+  for await (const { upload, number, ino } of rowsOf(reading, 'part')) {
     if (upload >= end) {
       end = upload + CHECK_INODES_MAX;
       known.clear();
-      for await (const { id, partsId = id } of rowsOf(reading, TABLES.upload, decodeUpload))
-        if (partsId >= upload && partsId < end) known.add(partsId);
+      for await (const { id, partsId = id } of rowsOf(reading, 'upload')) if (partsId >= upload && partsId < end) known.add(partsId);
     }
     if (!known.has(upload) && (await reading.view.get(endedUploadKey(upload))) === undefined)
       findings.add('upload-stray', {}, `multipart upload ${upload} has parts, but does not exist`, ABORTED, abort(upload));

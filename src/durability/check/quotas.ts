@@ -4,23 +4,17 @@
  * The usage of an owner quota must be the sum of the owner's inodes, as far as they are counted.
  */
 import { plural } from '../../base/plural.js';
+import type { Dirent } from '../../index/schema/dirent-row.js';
 import { INODE_HAD_NAMES, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import {
-  decodeQuota,
-  type QuotaRow,
-  decodeOwnerQuota,
-  parseOwnerQuotaKey,
-  type OwnerId,
-  type OwnerQuotaRow,
-} from '../../index/schema/quota-row.js';
-import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
+import type { QuotaRow, OwnerId, OwnerQuotaRow } from '../../index/schema/quota-row.js';
+import { TABLES } from '../../index/schema/tables.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { charged, isCounted, ownersOf, ownerTitle } from '../../namespace/transactions/owner-quotas.js';
 import { Quotas } from '../../namespace/transactions/quotas.js';
 import type { Census } from './encoding.js';
 import type { Findings } from './finding.js';
 import { changeInode } from './repairs.js';
-import { dirents, inodeAt, inodes, rowsOf, type Dirent, type Reading } from '../survey/rows.js';
+import { dirents, inodeAt, inodes, rowsOf, type Reading } from '../survey/rows.js';
 
 interface Usage {
   inodes: number;
@@ -29,8 +23,7 @@ interface Usage {
 
 export async function checkQuotas(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
   const quotas = new Quotas();
-  for await (const [quota, row] of rowsOf(reading, TABLES.quota, ({ key, value }) => [parseNumberKey(key), decodeQuota(value)] as const))
-    quotas.set(quota, row);
+  for await (const [quota, row] of rowsOf(reading, 'quota')) quotas.set(quota, row);
   for (const [quota, { state }] of quotas.all()) {
     const inode = await inodeAt(reading, quota);
     if (state !== 'clearing' && (inode === undefined || (inode !== 'damaged' && !isDirectory(inode.mode)))) stray(findings, quota);
@@ -82,7 +75,7 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
 
 async function checkOwnerQuotas(reading: Reading, findings: Findings): Promise<void> {
   const stored = new Map<OwnerId, OwnerQuotaRow>();
-  const rows = rowsOf(reading, TABLES.ownerQuota, ({ key, value }) => [parseOwnerQuotaKey(key), decodeOwnerQuota(value)] as const);
+  const rows = rowsOf(reading, 'ownerQuota');
   for await (const [owner, row] of rows) stored.set(owner, row);
   if (stored.size === 0) return;
   const counted = new Map([...stored].map(([owner, row]) => [owner, { ...row, usedBytes: 0, usedInodes: 0 }]));

@@ -4,13 +4,14 @@
  */
 import { must } from '../../base/assert.js';
 import { attempt } from '../../base/data/bytes.js';
-import { decodeDirent, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
+import { decodeDirent, type Dirent } from '../../index/schema/dirent-row.js';
 import { changedInode, type InodeRow, ROOT_INO, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { direntKey, direntRange, inodeKey, orderKey } from '../../index/schema/tables.js';
+import { emptyInode } from '../../namespace/inodes/inode-writer.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { fileType, isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
-import { dirents, type Dirent } from '../survey/rows.js';
+import { dirents } from '../survey/rows.js';
 import type { Repair } from './finding.js';
 
 const LOST_AND_FOUND = 'lost+found';
@@ -117,6 +118,11 @@ async function freeName(change: MetadataTransaction, parent: number, name: strin
   }
 }
 
+/** Returns an empty row for a repair, with the times and the quotas of the root directory. */
+export function madeInode({ atime, mtime, ctime, quota, writer }: InodeRow, ino: number, mode: number): InodeRow {
+  return { ...emptyInode(ino, mode, ctime), atime, mtime, btime: undefined, quota, writer };
+}
+
 /** Finds or creates /lost+found. Returns undefined if the root directory is missing. */
 async function lostAndFound(change: MetadataTransaction): Promise<InodeRow | undefined> {
   const root = await change.inode(ROOT_INO);
@@ -126,24 +132,7 @@ async function lostAndFound(change: MetadataTransaction): Promise<InodeRow | und
   if (row !== undefined && isDirectory(row.mode)) return row;
   const name = await freeName(change, ROOT_INO, LOST_AND_FOUND);
   const ino = change.newIno();
-  const made: InodeRow = {
-    ...root,
-    ino,
-    mode: S_IFDIR | 0o700,
-    links: 2,
-    size: 0,
-    allocatedBytes: 0,
-    generation: 0,
-    flags: 0,
-    parent: ROOT_INO,
-    nextCookie: FIRST_COOKIE,
-    etag: '',
-    cookie: 0,
-    version: 0,
-    lockedUntilMs: 0,
-    btime: undefined,
-  };
-  change.putInode(made);
+  change.putInode({ ...madeInode(root, ino, S_IFDIR | 0o700), uid: root.uid, gid: root.gid, parent: ROOT_INO });
   change.count(1, 0);
   change.putDirent(ROOT_INO, name, { ino, type: S_IFDIR, cookie: root.nextCookie });
   change.putInode({ ...root, links: root.links + 1, size: root.size + 1, nextCookie: root.nextCookie + 1 });

@@ -5,13 +5,10 @@ import { decodeDirent } from '../../index/schema/dirent-row.js';
 import { hasName } from '../../index/schema/inode-row.js';
 import {
   changeKey,
-  decodeSavedRange,
-  decodeSavedRow,
   decodeSnapshot,
   decodeSnapshotTotals,
   encodeSavedRange,
   encodeSnapshot,
-  holdsRow,
   parseChangeKey,
   SAVED_GENERATION,
   savedRangeKey,
@@ -23,6 +20,7 @@ import {
   type SavedRange,
 } from '../../index/schema/snapshot-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
+import { holdsRow } from '../../index/schema/traits.js';
 import { decodeVersion } from '../../index/schema/version-rows.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { savedIn, without } from '../../namespace/content/saved-ranges.js';
@@ -95,7 +93,7 @@ class SnapshotCheck {
 
   async load(): Promise<void> {
     for await (const id of keysOf(this.reading, TABLES.snapshot, parseNumberKey)) this.#ids.add(id);
-    for await (const { id, deleted, full } of rowsOf(this.reading, TABLES.snapshot, decodeSnapshot)) {
+    for await (const { id, deleted, full } of rowsOf(this.reading, 'snapshot')) {
       if (!deleted) this.#live.push(id);
       if (full) this.#full.add(id);
     }
@@ -120,7 +118,7 @@ class SnapshotCheck {
   }
 
   async savedRows(): Promise<void> {
-    for await (const { key, id, value } of rowsOf(this.reading, TABLES.savedRow, decodeSavedRow)) {
+    for await (const { key, id, value } of rowsOf(this.reading, 'savedRow')) {
       // A row outlives the snapshot that it was saved for, if an older one needs it.
       if (id < this.#oldest) this.#needs(id);
       await this.#listed(id, key);
@@ -144,7 +142,7 @@ class SnapshotCheck {
 
   async savedRanges(): Promise<void> {
     let last: SavedRange | undefined;
-    for await (const range of rowsOf(this.reading, TABLES.savedRange, decodeSavedRange)) {
+    for await (const range of rowsOf(this.reading, 'savedRange')) {
       const { ino, generation, id, start } = range;
       if (last?.ino !== ino || last.generation !== generation || last.id !== id) {
         this.#needs(id);

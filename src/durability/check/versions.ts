@@ -2,14 +2,11 @@
  * Checks the rows of older versions and delete markers. The version row and the link row of an inode hold the same facts, so either one
  * restores the other. No repair frees content: an inode that loses its version row goes to /lost+found.
  */
-import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { INODE_HIDDEN } from '../../index/schema/inode-row.js';
-import { decodeMirror } from '../../index/schema/mirror-rows.js';
 import { direntKey, TABLES } from '../../index/schema/tables.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import {
   decodeVersion,
-  decodeVersionLink,
   encodeVersion,
   encodeVersionLink,
   versionKey,
@@ -34,20 +31,18 @@ export async function checkVersions(reading: Reading, findings: Findings, { dama
   // A damaged row may be the bucket of these versions.
   if (damaged.has(TABLES.bucket)) return;
   const versioned = new Set<number>();
-  for await (const { directory, versioning } of rowsOf(reading, TABLES.bucket, decodeBucket))
-    if (versioning !== undefined) versioned.add(directory);
+  for await (const { directory, versioning } of rowsOf(reading, 'bucket')) if (versioning !== undefined) versioned.add(directory);
   // A mirror gets the versions of a key one by one.
   let isSettled = true;
-  for await (const mirror of rowsOf(reading, TABLES.replica, decodeMirror)) isSettled &&= !isChanging(mirror);
+  for await (const mirror of rowsOf(reading, 'replica')) isSettled &&= !isChanging(mirror);
   let previous: VersionRow | undefined;
-  for await (const row of rowsOf(reading, TABLES.version, decodeVersion)) {
+  for await (const row of rowsOf(reading, 'version')) {
     await checkVersion(reading, findings, row, versioned.has(row.bucket));
     if (isSettled && versioned.has(row.bucket) && (previous?.bucket !== row.bucket || previous.key !== row.key))
       await checkLatest(reading, findings, row);
     previous = row;
   }
-  for await (const link of rowsOf(reading, TABLES.versionLink, decodeVersionLink))
-    await checkLink(reading, findings, link, versioned.has(link.bucket));
+  for await (const link of rowsOf(reading, 'versionLink')) await checkLink(reading, findings, link, versioned.has(link.bucket));
 }
 
 async function isHidden(reading: Reading, ino: number): Promise<boolean> {

@@ -7,54 +7,14 @@ import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
 import type { IndexView, Range, Row } from '../../index/api/index-store.js';
-import { keyAfter, KeyReader } from '../../index/kv/keys.js';
-import { decodeAccessKey, decodeUser, decodeDeletedUser, decodeGroup, decodePolicy, decodeRole } from '../../index/schema/account-rows.js';
-import { decodeProvider, decodeTrustPolicy } from '../../index/schema/sso-rows.js';
-import {
-  decodeEndangered,
-  decodeLocationRow,
-  decodeReferences,
-  BORROWED,
-  decodeLoan,
-  parseLoanKey,
-  borrowedRange,
-} from '../../index/schema/blob-rows.js';
-import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow } from '../../index/schema/dirent-row.js';
+import { keyAfter } from '../../index/kv/keys.js';
+import { decodeLocationRow, decodeLoan, parseLoanKey, borrowedRange } from '../../index/schema/blob-rows.js';
+import { decodeOrder, type OrderRow, parseDirent, type Dirent } from '../../index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
-import { decodeBucket, decodeLayoutRow } from '../../index/schema/bucket-rows.js';
-import { decodeClass, decodeClassWalk, decodeConversion, decodeDiskGroup } from '../../index/schema/class-rows.js';
-import { decodeCopies } from '../../index/schema/dedup-rows.js';
-import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
-import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
-import { decodeEvent, decodeEventWalk, decodeReplication, decodeTarget, parseQueuedKey } from '../../index/schema/outbox-rows.js';
-import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from '../../index/schema/quota-row.js';
-import { decodeReceived, decodeMirror } from '../../index/schema/mirror-rows.js';
-import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
-import {
-  decodeSavedRange,
-  decodeSavedRow,
-  decodeSnapshot,
-  decodeSnapshotTotals,
-  parseChangeKey,
-  parseContentKey,
-} from '../../index/schema/snapshot-rows.js';
-import {
-  inodeKey,
-  parseBlobKey,
-  parseExtentKey,
-  parseFreeKey,
-  parseGarbageKey,
-  parseNumberKey,
-  parseOrderKey,
-  parseStagedBlobKey,
-  parseQuotaWalkKey,
-  parseXattrKey,
-  tableRange,
-  TABLES,
-} from '../../index/schema/tables.js';
-import { decodeVersion, decodeVersionLink } from '../../index/schema/version-rows.js';
-import { decodeCounters, decodeNumber, decodeWriteBack } from '../../index/schema/work-rows.js';
+import { decodeSavedRow } from '../../index/schema/snapshot-rows.js';
+import { inodeKey, parseBlobKey, parseExtentKey, parseNumberKey, parseOrderKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { type Decoded, decoderOf, type TableName, traitsOf } from '../../index/schema/traits.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 import { borrowedLocation } from '../../namespace/transactions/locations.js';
 
@@ -100,16 +60,6 @@ async function* decoded<T>(reading: Reading, range: Range, decode: (row: Row) =>
       const value = attempt(() => decode(row));
       if (value !== undefined) yield value;
     }
-}
-
-export interface Dirent extends DirentRow {
-  readonly parent: number;
-  readonly name: string;
-}
-
-export function parseDirent({ key, value }: Row): Dirent {
-  const reader = new KeyReader(key);
-  return { parent: reader.number(), name: reader.restText(), ...decodeDirent(value) };
 }
 
 export interface Order extends OrderRow {
@@ -165,8 +115,8 @@ export const borrowedBlobs = (reading: Reading, part: 'used' | 'returning'): Asy
     return { blob, location: attempt(() => borrowedLocation(blob, decodeLoan(value))) };
   });
 
-export const rowsOf = <T>(reading: Reading, table: Table, decode: (row: Row) => T): AsyncGenerator<T> =>
-  decoded(reading, all(table), decode);
+export const rowsOf = <Name extends TableName>(reading: Reading, table: Name): AsyncGenerator<Decoded<Name>> =>
+  decoded(reading, all(TABLES[table]), decoderOf(table));
 
 /** Yields the parsed keys of a table and ignores the values. */
 export const keysOf = <T>(reading: Reading, table: Table, parse: (key: Uint8Array) => T): AsyncGenerator<T> =>
@@ -199,81 +149,13 @@ export class Peeked<T> {
   }
 }
 
-type Decode = (row: Row) => unknown;
-
-function decodeBorrowed({ key, value }: Row): unknown {
-  const [part, local] = parseLoanKey(key);
-  return part === BORROWED.lost ? decodeNumber(value) : borrowedLocation(local, decodeLoan(value));
-}
-
-function decodeSaved(row: Row): unknown {
+/** Decodes a row and all that it encloses. It accepts any row of a later version's table. @throws DecodeError */
+export function verifyRow(row: Row): true {
+  const traits = traitsOf(row.key);
+  traits?.decode(row);
+  const location = traits?.location?.(row);
+  if (location !== undefined) decodeLocation(location);
+  if (row.key[0] !== TABLES.savedRow) return true;
   const { key, value } = decodeSavedRow(row);
-  return value && DECODERS.get(key[0] ?? 0)?.({ key, value });
+  return value === undefined || verifyRow({ key, value });
 }
-
-/** The decoder for each table. Tables that are not listed belong to a later version, or are decoded by their owner (the jobs). */
-export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
-  [TABLES.blob, ({ key, value }) => [parseBlobKey(key), decodeLocation(decodeLocationRow(value))]],
-  [TABLES.borrowed, decodeBorrowed],
-  [TABLES.borrowedId, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
-  [TABLES.lent, ({ key, value }) => [parseLoanKey(key), decodeNumber(value)]],
-  [TABLES.chunkHash, ({ value }) => decodeCopies(value)],
-  [TABLES.examined, ({ key, value }) => [parseBlobKey(key), decodeNumber(value)]],
-  [TABLES.accessKey, decodeAccessKey],
-  [TABLES.bucket, decodeBucket],
-  [TABLES.layout, decodeLayoutRow],
-  [TABLES.movedLink, ({ value }) => decodeNumber(value)],
-  [TABLES.user, decodeUser],
-  [TABLES.deletedUser, decodeDeletedUser],
-  [TABLES.group, decodeGroup],
-  [TABLES.role, decodeRole],
-  [TABLES.provider, decodeProvider],
-  [TABLES.trustPolicy, decodeTrustPolicy],
-  [TABLES.policy, decodePolicy],
-  [TABLES.object, ({ key, value }) => [parseNumberKey(key), decodeObject(value)]],
-  [TABLES.objectParts, ({ key, value }) => [parseNumberKey(key), decodeObjectParts(value)]],
-  [TABLES.upload, decodeUpload],
-  [TABLES.part, decodePart],
-  [TABLES.version, decodeVersion],
-  [TABLES.versionLink, decodeVersionLink],
-  [TABLES.endedUpload, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
-  [TABLES.lockedEntry, ({ key, value }) => [parseLockedEntryKey(key), decodeNumber(value)]],
-  [TABLES.snapshot, decodeSnapshot],
-  [TABLES.snapshotTotals, ({ value }) => decodeSnapshotTotals(value)],
-  [TABLES.savedRow, decodeSaved],
-  [TABLES.savedRange, decodeSavedRange],
-  [TABLES.savedPackable, ({ key, value }) => [parseContentKey(key), decodeNumber(value)]],
-  [TABLES.change, ({ key, value }) => [parseChangeKey(key), decodeNumber(value)]],
-  [TABLES.storageClass, decodeClass],
-  [TABLES.diskGroup, decodeDiskGroup],
-  [TABLES.conversion, decodeConversion],
-  [TABLES.classWalk, decodeClassWalk],
-  [TABLES.replica, decodeMirror],
-  [TABLES.received, decodeReceived],
-  [TABLES.target, decodeTarget],
-  [TABLES.queued, (row) => [parseQueuedKey(row.key), decodeEvent(row)]],
-  [TABLES.replication, decodeReplication],
-  [TABLES.unannounced, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
-  [TABLES.eventWalk, decodeEventWalk],
-  [TABLES.binding, ({ value }) => decodeNumber(value)],
-  [TABLES.counters, ({ value }) => decodeCounters(value)],
-  [TABLES.dirent, parseDirent],
-  [TABLES.extent, ({ key, value }) => decodeExtent(parseExtentKey(key).offset, value)],
-  [TABLES.free, ({ key, value }) => [parseFreeKey(key), decodeLocation(decodeLocationRow(value))]],
-  [TABLES.garbage, ({ key, value }) => [parseGarbageKey(key), decodeNumber(value)]],
-  [TABLES.inode, ({ key, value }) => decodeInode(parseNumberKey(key), value)],
-  [TABLES.packable, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
-  [TABLES.symlink, ({ key, value }) => [parseNumberKey(key), decodeBytes(value, 'symlink')]],
-  [TABLES.endangered, ({ key, value }) => [parseBlobKey(key), decodeEndangered(value)]],
-  [TABLES.order, ({ key, value }) => [parseOrderKey(key), decodeOrder(value)]],
-  [TABLES.stagedBlob, ({ key, value }) => [parseStagedBlobKey(key), decodeNumber(value)]],
-  [TABLES.references, ({ key, value }) => [parseBlobKey(key), decodeReferences(value)]],
-  [TABLES.quota, ({ key, value }) => [parseNumberKey(key), decodeQuota(value)]],
-  [TABLES.ownerQuota, ({ key, value }) => [parseOwnerQuotaKey(key), decodeOwnerQuota(value)]],
-  [TABLES.quotaWalk, ({ key, value }) => [parseQuotaWalkKey(key), decodeNumber(value)]],
-  [TABLES.setting, ({ value }) => decodeSetting(value)],
-  [TABLES.writeBack, ({ key, value }) => [parseNumberKey(key), decodeWriteBack(value)]],
-  [TABLES.diskOut, ({ key, value }) => [parseNumberKey(key), decodeDiskOut(value)]],
-  [TABLES.xattr, ({ key, value }) => [parseXattrKey(key), decodeBytes(value, 'xattr')]],
-  [TABLES.orphan, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
-]);

@@ -8,9 +8,9 @@ import { pages } from '../../index/kv/pages.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { encodeBytes } from '../../index/schema/dirent-row.js';
 import { type Extent, GIVEN_UP } from '../../index/schema/extent-row.js';
-import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
+import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { type ApplyCursor, bindingKey } from '../../index/schema/mirror-rows.js';
-import { packableKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
+import { xattrRange } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { decodeAcl, isAcl } from '../../namespace/api/acl.js';
 import type { ChangeRecord } from '../../namespace/api/change-codec.js';
@@ -18,9 +18,9 @@ import { sameTime } from '../../namespace/api/file-clock.js';
 import { fileType, isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { NamePlace, NodeAttributes, NodeId, ShareChange, VersionPlace } from '../../namespace/api/tree-changes.js';
-import { putExtent } from '../../namespace/content/content.js';
 import { slices } from '../../namespace/content/saved-ranges.js';
-import { PACK_EXTENT_BYTES_MIN, XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../namespace/limits.js';
+import { allocateInode, withExtents, withXattr } from '../../namespace/inodes/inode-writer.js';
+import { XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../namespace/limits.js';
 import { deleteVersion, olderVersion } from '../../objects/history.js';
 import { type Extents, SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -164,7 +164,7 @@ export class ApplyStep {
       return this.#update(await links.row(plan.directory), attributes);
     }
     const local = await this.#local(place);
-    const row = await this.#withAttributes(links.newRow(attributes.mode, attributes.size, this.now), attributes);
+    const row = await this.#withAttributes(allocateInode(this.change, attributes.mode, attributes.size, this.now), attributes);
     await this.#vacate(id, local, row.ino);
     await links.add(row, local, true);
     if (hasLinks || isDirectory(row.mode) || plan.sources?.has(id) === true) this.#bind(id, 'now', row.ino);
@@ -204,17 +204,13 @@ export class ApplyStep {
     const row = await this.links.row(this.#cursor.node || inconsistent('an extended attribute belongs to no file'));
     checkXattr(name);
     if (value !== undefined && isAcl(name)) decodeAcl(value);
-    const key = xattrKey(row.ino, name);
     this.parts.xattrs.changedBy(change, row.ino);
-    if (value === undefined) change.delete(key, (await change.get(key))?.length);
-    else {
+    if (value !== undefined) {
       // The sum also counts the values that are being replaced. The way back to a snapshot must not be refused.
       if ((this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES) > 3 * XATTRS_BYTES_MAX && this.plan.origin === undefined)
         inconsistent('a file has too many extended attributes');
-      change.put(key, encodeBytes(value));
     }
-    const hasAny = value !== undefined || (await change.scan(xattrRange(row.ino, 1))).length > 0;
-    change.putInode(changedInode(row, { flags: hasAny ? row.flags | INODE_HAS_XATTRS : row.flags & ~INODE_HAS_XATTRS }));
+    change.putInode(await withXattr(change, row, name, value && encodeBytes(value)));
   }
 
   async #link({ id, place }: RecordOf<'link'>): Promise<void> {
@@ -291,19 +287,10 @@ export class ApplyStep {
 
   #append(row: InodeRow, extents: readonly Extent[]): void {
     const { change } = this;
-    let [bytes, packableBytes] = [0, 0];
-    for (const extent of extents) {
-      putExtent(change, row, extent);
-      bytes += extent.bytes;
-      if (extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN) packableBytes += extent.bytes;
-    }
+    const bytes = extents.reduce((sum, extent) => sum + extent.bytes, 0);
     const { savedBytes } = this.parts.snapshots;
     if (this.plan.origin === undefined && change.counters.usedBytes + savedBytes + bytes > COUNTED_BYTES_MAX)
       refuse('EFBIG', 'the files of the stream are larger than a pool can count');
-    change.count(0, bytes);
-    change.putInode(changedInode(row, { allocatedBytes: row.allocatedBytes + bytes }));
-    if (packableBytes === 0) return;
-    change.put(packableKey(row.ino), encodeNumber(0));
-    change.onCommit(() => this.parts.packer.noteCopied(row.ino, packableBytes));
+    change.putInode(withExtents(change, row, extents, this.parts.packer));
   }
 }

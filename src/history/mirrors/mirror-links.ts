@@ -4,11 +4,11 @@
  */
 import type { Time } from '../../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../../base/errors.js';
-import { FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { changedInode, draftOf, INODE_HAD_NAMES, INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
 import { fileType, isDirectory, isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { NamePlace, VersionPlace } from '../../namespace/api/tree-changes.js';
+import { allocateInode } from '../../namespace/inodes/inode-writer.js';
 import { DIRECTORY_DEPTH_MAX, LINKS_MAX } from '../../namespace/limits.js';
 import { deleteVersion, olderVersion, putVersion } from '../../objects/history.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
@@ -22,14 +22,6 @@ const RAISED_COUNTER_MAX = 2 ** 36;
 
 /** Its directory is an inode of this pool. */
 export type LocalPlace = NamePlace | VersionPlace;
-
-const NEVER: Time = { seconds: 0, nanoseconds: 0 };
-/** New rows are copied from this one, because spreading several objects for each is slow. */
-const EMPTY_ROW = draftOf({
-  ...{ ino: 0, mode: 0, size: 0, links: 0, nextCookie: 0, etag: '', version: 0, lockedUntilMs: 0, writer: '' },
-  ...{ uid: 0, gid: 0, rdev: 0, allocatedBytes: 0, generation: 0, flags: 0, parent: 0, cookie: 0, quota: 0, changes: 0 },
-  ...{ atime: NEVER, mtime: NEVER, ctime: NEVER, btime: NEVER },
-});
 
 export class MirrorLinks {
   /** @param holding the holding directory, or 0 until one is needed */
@@ -48,17 +40,6 @@ export class MirrorLinks {
   async directory(ino: Ino): Promise<InodeRow> {
     const row = await this.row(ino);
     return isDirectory(row.mode) ? row : inconsistent('it takes a file for a directory');
-  }
-
-  /** Returns a row without links, attributes or content, which the caller must link. */
-  newRow(mode: number, size: number, now: Time): InodeRow {
-    const isDir = isDirectory(mode);
-    this.change.count(1, 0);
-    const row = draftOf(EMPTY_ROW);
-    [row.ino, row.mode, row.size] = [this.change.newIno(), mode, size];
-    row.atime = row.mtime = row.ctime = row.btime = now;
-    if (isDir) [row.links, row.nextCookie] = [2, FIRST_COOKIE];
-    return row;
   }
 
   /** Returns the inode at a place, 0 for a delete marker, or undefined if the place is free. */
@@ -155,7 +136,7 @@ export class MirrorLinks {
   /** Keeps an inode that `remove` has left without a link. */
   async hold(row: InodeRow, isGone: boolean, now: Time): Promise<void> {
     if (this.holding === 0) {
-      const made = this.newRow(S_IFDIR | 0o700, 0, now);
+      const made = allocateInode(this.change, S_IFDIR | 0o700, 0, now);
       const place = { kind: 'name', parent: this.top, name: holdingName(made.ino) } as const;
       if ((await this.occupant(place)) !== undefined) inconsistent('it uses a reserved name');
       await this.add(made, place, true);

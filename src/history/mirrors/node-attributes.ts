@@ -7,6 +7,7 @@ import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
 import { draftOf, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { parseXattrKey, symlinkKey, xattrRange } from '../../index/schema/tables.js';
+import type { TablesWith } from '../../index/schema/traits.js';
 import { CARRIED_FLAGS } from '../../namespace/api/change-codec.js';
 import { fileType, isDirectory, isRegular, S_IFLNK } from '../../namespace/api/modes.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
@@ -17,11 +18,15 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 
 const NOTHING = Buffer.alloc(0);
 
+type AttributeRows = Record<TablesWith<'sent', 'attribute'> | TablesWith<'moved', 'attribute'>, Buffer | undefined>;
+
 export async function attributesOf(state: SavedState, row: InodeRow, classes: Pick<ClassNames, 'nameOf'>): Promise<NodeAttributes> {
   const { ino, mode, uid, gid, rdev, atime, mtime, ctime, btime, lockedUntilMs, version } = row;
-  const target = fileType(mode) === S_IFLNK ? await state.get(symlinkKey(ino)) : undefined;
-  const object = row.etag === '' ? undefined : await state.get(objectKey(ino));
-  const parts = row.etag.includes('-') ? await state.get(objectPartsKey(ino)) : undefined;
+  const { symlink, object, objectParts }: AttributeRows = {
+    symlink: fileType(mode) === S_IFLNK ? await state.get(symlinkKey(ino)) : undefined,
+    object: row.etag === '' ? undefined : await state.get(objectKey(ino)),
+    objectParts: row.etag.includes('-') ? await state.get(objectPartsKey(ino)) : undefined,
+  };
   return {
     mode,
     uid,
@@ -38,9 +43,9 @@ export async function attributesOf(state: SavedState, row: InodeRow, classes: Pi
     // The ETag of a file that the mount wrote follows from its inode number, which the copy does not keep.
     etag: row.etag === '' && isRegular(mode) ? summaryOf('', row).etag : row.etag,
     storageClass: classOf(row) === 0 ? '' : classes.nameOf(classOf(row)),
-    target: target === undefined ? NOTHING : Buffer.from(decodeBytes(target, 'symlink')),
+    target: symlink === undefined ? NOTHING : Buffer.from(decodeBytes(symlink, 'symlink')),
     object: object === undefined ? NOTHING : Buffer.from(object),
-    parts: parts === undefined ? NOTHING : Buffer.from(parts),
+    parts: objectParts === undefined ? NOTHING : Buffer.from(objectParts),
   };
 }
 

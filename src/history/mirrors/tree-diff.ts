@@ -9,6 +9,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
+import type { TablesWith } from '../../index/schema/traits.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { isDirectory, isRegular, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -22,6 +23,8 @@ import { mayDiffer, type SavedFile } from './content-pieces.js';
 import { IdSet } from '../../base/data/id-set.js';
 import { attributesOf, haveSameAttributes, xattrsOf } from './node-attributes.js';
 import { directoryOf, type Link, linkOfRow, type SavedTree } from './saved-tree.js';
+
+const LINKS: Record<TablesWith<'sent', 'link'>, number> = { dirent: TABLES.dirent, version: TABLES.version };
 
 /** A new file is compared with the one that it replaces if both have at least this size. A smaller one costs little to send again. */
 const COMPARED_BYTES_MIN = 16 * 1024;
@@ -157,7 +160,7 @@ export class TreeDiff extends TreeListing {
       const value = await state.get(key);
       return value && linkOfRow({ key, value });
     };
-    for (const table of [TABLES.dirent, TABLES.version])
+    for (const table of Object.values(LINKS))
       for await (const key of this.#keys(table)) {
         if (!(await this.#survives(new KeyReader(key).number()))) continue;
         const [old, now] = [await linkAt(this.before, key), await linkAt(this.after, key)];

@@ -8,6 +8,7 @@ import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
 import { parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { TablesWith } from '../../index/schema/traits.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
@@ -59,7 +60,7 @@ export async function readSettings(
   top: readonly string[],
   classes: Pick<ClassNames, 'nameOf'>,
   clock: Clock,
-): Promise<TreeSettings> {
+): Promise<TreeSettings & Record<`${TablesWith<'sent', 'setting'>}s`, unknown>> {
   const paths = new StatePaths(state, clock);
   const pathOf = async (ino: Ino): Promise<string | undefined> => {
     const name = ino === ROOT_INO ? undefined : await paths.directory(ino);

@@ -7,16 +7,14 @@ import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Range } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
-import { FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, INODE_IMPLICIT, type InodeRow, UNCHARGED } from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
-import { orphanKey, packableKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
+import { orphanKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { fileType, isDirectory, S_IFLNK } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
-import { putExtent } from '../../namespace/content/content.js';
-import { PACK_EXTENT_BYTES_MIN } from '../../namespace/limits.js';
+import { allocateInode, withExtents, withXattr } from '../../namespace/inodes/inode-writer.js';
 import type { Packer } from '../../namespace/packing/packer.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { directory } from '../../namespace/tree/directories.js';
@@ -52,18 +50,11 @@ export class InodeCopier {
 
   /** Returns the row of a new inode without a name, content or extended attributes. A directory is private. */
   emptyCopy(change: MetadataTransaction, source: InodeRow, ctime: Time): InodeRow {
-    change.count(1, 0);
-    const fresh = { allocatedBytes: 0, generation: 0, parent: 0, cookie: 0, quota: 0, changes: 0, version: 0, lockedUntilMs: 0, ctime };
+    const { mode, uid, gid, rdev, atime, mtime, etag, writer } = source;
+    const row = Object.assign(allocateInode(change, mode, 0, ctime), { uid, gid, rdev, atime, mtime, etag, writer });
+    if (!isDirectory(mode)) return changedInode(row, { size: source.size, flags: source.flags & INODE_HAS_XATTRS });
     // A restored file is new to lifecycle rules. For a directory, S3 shows the creation time as the object's time.
-    const row = { ...source, ...fresh, ino: change.newIno(), btime: isDirectory(source.mode) ? source.btime : ctime };
-    if (!isDirectory(source.mode)) return changedInode(row, { links: 0, flags: source.flags & INODE_HAS_XATTRS });
-    return changedInode(row, {
-      mode: source.mode & ~0o077,
-      links: 2,
-      size: 0,
-      nextCookie: FIRST_COOKIE,
-      flags: source.flags & INODE_IMPLICIT,
-    });
+    return Object.assign(row, { btime: source.btime, mode: mode & ~0o077, flags: source.flags & INODE_IMPLICIT });
   }
 
   /** Copies the next part of an inode other than a directory. After the last part, `next` is undefined and the caller must link `row`. */
@@ -83,8 +74,10 @@ export class InodeCopier {
     const first = (source.flags & INODE_HAS_XATTRS) === 0 ? undefined : xattrRange(source.ino);
     const xattrs = await this.#copyXattrs(change, from ? from.xattrs : first, ino);
     let offset = from?.offset ?? (source.allocatedBytes === 0 ? source.size : 0);
-    for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++)
-      ({ row, offset } = await this.#copyExtents(change, source, row, offset));
+    for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++) {
+      const { extents, end } = await this.state.extents(source, { start: offset, end: source.size });
+      [row, offset] = [withExtents(change, row, extents, this.parts.packer), end];
+    }
     // A long list of parts leaves no room for what the snapshots must save of a replaced file.
     const isDone = xattrs === undefined && offset >= source.size && change.entryBytes < 2 * CHANGE_STEP_BYTES;
     // The copy may replace a file, so it counts in the quotas of its owners only when it is complete.
@@ -113,27 +106,6 @@ export class InodeCopier {
     return undefined;
   }
 
-  async #copyExtents(
-    change: MetadataTransaction,
-    source: InodeRow,
-    row: InodeRow,
-    start: number,
-  ): Promise<{ row: InodeRow; offset: number }> {
-    const { extents, end } = await this.state.extents(source, { start, end: source.size });
-    let [bytes, packableBytes] = [0, 0];
-    for (const extent of extents) {
-      putExtent(change, row, extent);
-      bytes += extent.bytes;
-      if (extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN) packableBytes += extent.bytes;
-    }
-    change.count(0, bytes);
-    if (packableBytes > 0) {
-      change.put(packableKey(row.ino), encodeNumber(0));
-      change.onCommit(() => this.parts.packer.noteCopied(row.ino, packableBytes));
-    }
-    return { row: changedInode(row, { allocatedBytes: row.allocatedBytes + bytes }), offset: end };
-  }
-
   /**
    * Replaces some extended attributes of an existing inode, except those that grant access.
    * @param from the name at which this step begins
@@ -146,7 +118,7 @@ export class InodeCopier {
     from: string,
     ctime: Time,
   ): Promise<string | undefined> {
-    const row = await change.inode(ino);
+    let row = await change.inode(ino);
     if (row === undefined || row.links === 0) refuse('ENOENT', `inode ${ino} does not exist any more`);
     const page = async (of: Pick<SavedState, 'scan'>, owner: InodeRow): Promise<Map<string, Buffer>> => {
       const range = { ...xattrRange(owner.ino, REPLACED_XATTRS + 1), start: xattrKey(owner.ino, from) };
@@ -158,13 +130,10 @@ export class InodeCopier {
     for (const name of names.slice(0, REPLACED_XATTRS)) {
       if (ACCESS_XATTRS.includes(name)) continue;
       const value = wanted.get(name);
-      if (value === undefined) change.delete(xattrKey(ino, name));
-      else if (present.get(name)?.equals(value) !== true) change.put(xattrKey(ino, name), value);
+      if (value === undefined || present.get(name)?.equals(value) !== true) row = await withXattr(change, row, name, value);
     }
     this.parts.xattrs.changedBy(change, ino);
-    const hasAny = (await change.scan(xattrRange(ino, 1))).length > 0;
-    const flags = hasAny ? row.flags | INODE_HAS_XATTRS : row.flags & ~INODE_HAS_XATTRS;
-    change.putInode(changedInode(row, { flags, ctime }));
+    change.putInode(changedInode(row, { ctime }));
     return names[REPLACED_XATTRS];
   }
 

@@ -10,8 +10,6 @@ import { decodeInode, type InodeRow, hasName } from '../../index/schema/inode-ro
 import {
   decodeSavedRange,
   decodeSavedRow,
-  holdsRow,
-  SAVED_TABLES,
   savedRangeKey,
   savedRangesPrefix,
   savedRowKey,
@@ -19,6 +17,7 @@ import {
   type SavedRange,
 } from '../../index/schema/snapshot-rows.js';
 import { direntKey, extentKey, extentRange, inodeKey } from '../../index/schema/tables.js';
+import { holdsRow, traitsOf } from '../../index/schema/traits.js';
 import { versionLinkKey } from '../../index/schema/version-rows.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
 import { clipped, savedContent, savedIn, slices, without, type Span } from '../../namespace/content/saved-ranges.js';
@@ -85,7 +84,7 @@ export class SavedState {
   /** Scans forward, in a range of one of the saved tables. */
   async scan({ start, end, limit }: Range): Promise<Row[]> {
     if (this.id === Infinity) return this.source.scan({ start, end, limit });
-    if (!this.full && SAVED_TABLES.get(start[0] ?? 0)?.needsFull !== false) return [];
+    if (!this.full && traitsOf(start)?.saved !== 'always') return [];
     const found: Row[] = [];
     for (let from = start; ; await this.clock.yield()) {
       const { rows, next } = await this.#page({ start: from, end, limit });

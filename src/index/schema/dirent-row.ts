@@ -1,6 +1,8 @@
 /** Rows of directories (name → inode and cookie → entry), symbolic link targets and extended attributes. */
 import { Buffer } from 'node:buffer';
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
+import type { Row } from '../api/index-store.js';
+import { KeyReader } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 
 /** The cookie of a directory's first entry. Cookies 1 and 2 belong to `.` and `..`. */
@@ -75,4 +77,14 @@ export function decodeBytes(value: Uint8Array, what: string): Buffer {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, what);
   return reader.bytes(reader.remaining);
+}
+
+export interface Dirent extends DirentRow {
+  readonly parent: number;
+  readonly name: string;
+}
+
+export function parseDirent({ key, value }: Row): Dirent {
+  const reader = new KeyReader(key);
+  return { parent: reader.number(), name: reader.restText(), ...decodeDirent(value) };
 }

@@ -1,6 +1,6 @@
 /**
  * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an entire row for the
- * tables in SAVED_TABLES, and a range of bytes for file contents. README.md has the layout and the rules.
+ * tables that traits.ts marks as saved, and a range of bytes for file contents. README.md has the layout and the rules.
  */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../base/async/clock.js';
@@ -33,7 +33,7 @@ export interface SnapshotRow {
   readonly scheduled: boolean;
   /** True if the snapshot is deleted, and its saved rows and ranges are still being released. */
   readonly deleted: boolean;
-  /** True if the snapshot holds all of SAVED_TABLES. One from before the feature `full-snapshots` holds only the tree. */
+  /** True if the snapshot holds all saved tables. One from before the feature `full-snapshots` holds only the tree. */
   readonly full: boolean;
 }
 
@@ -79,51 +79,6 @@ export function encodeSnapshotTotals({ lastSlot, savedBytes }: SnapshotTotals): 
 /** @throws DecodeError */
 export function decodeSnapshotTotals(value: Uint8Array): SnapshotTotals {
   return decodeRow(value, 'snapshot totals', (reader) => ({ lastSlot: reader.varint(), savedBytes: reader.varint() }));
-}
-
-interface SavedTable {
-  /** The key begins with an inode number, so a snapshot has no row whose inode is younger than itself. */
-  readonly byInode: boolean;
-  /** Only a full snapshot holds the table. */
-  readonly needsFull: boolean;
-}
-
-const OF_TREE: SavedTable = { byInode: true, needsFull: false };
-const OF_INODE: SavedTable = { byInode: true, needsFull: true };
-const OF_POOL: SavedTable = { byInode: false, needsFull: true };
-
-/**
- * The tables that a snapshot holds. Saving, reading, releasing and checking all follow this list. Contents are saved as ranges instead.
- * The other tables describe no file or bucket, or follow from these, as the locked entries do. An unfinished upload is no file yet.
- */
-export const SAVED_TABLES: ReadonlyMap<number, SavedTable> = new Map([
-  [TABLES.inode, OF_TREE],
-  [TABLES.dirent, OF_TREE],
-  [TABLES.order, OF_TREE],
-  [TABLES.symlink, OF_TREE],
-  [TABLES.xattr, OF_TREE],
-  [TABLES.object, OF_INODE],
-  [TABLES.objectParts, OF_INODE],
-  [TABLES.version, OF_INODE],
-  [TABLES.versionLink, OF_INODE],
-  [TABLES.quota, OF_INODE],
-  [TABLES.bucket, OF_POOL],
-  [TABLES.storageClass, OF_POOL],
-  // A saved row here shows that a user was deleted after the snapshot, even if the name is in use again.
-  [TABLES.deletedUser, OF_POOL],
-]);
-
-/** Returns true if a snapshot holds the row with this key, or its absence. */
-export function holdsRow({ id, full }: Pick<SnapshotRow, 'id' | 'full'>, key: Uint8Array): boolean {
-  const table = SAVED_TABLES.get(key[0] ?? 0);
-  if (table === undefined || (table.needsFull && !full)) return false;
-  try {
-    return !table.byInode || new KeyReader(key).number() < id;
-  } catch (error) {
-    // A repair is removing a row with a damaged key.
-    if (error instanceof DecodeError) return false;
-    throw error;
-  }
 }
 
 /** The row `key` as it was when the snapshot `id` was the newest. */

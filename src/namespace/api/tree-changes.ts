@@ -9,6 +9,7 @@ import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import type { BucketRow } from '../../index/schema/bucket-rows.js';
+import type { Carrying, TablesWith } from '../../index/schema/traits.js';
 
 export type NodeId = number;
 
@@ -116,7 +117,11 @@ export type StructureChange =
   /** Makes a directory a bucket, changes that bucket, or ends it. */
   | { readonly kind: 'bucket'; readonly id: NodeId; readonly bucket: CarriedBucket | undefined };
 
-export type Change = StructureChange | ContentChange;
+export type Change = Carrying<
+  TablesWith<'sent', 'record'>,
+  { inode: 'node'; xattr: 'xattr'; extent: 'data'; bucket: 'bucket' },
+  StructureChange | ContentChange
+>;
 
 export function isContent(change: { readonly kind: string }): change is ContentChange {
   return change.kind === 'data' || change.kind === 'keep' || change.kind === 'lost' || change.kind === 'share';

@@ -16,6 +16,7 @@ import { sliceExtent } from '../../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { extentRange, packableKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
+import { isPackable } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Committer } from '../write/commits.js';
 import { clearRange, extentOfRow, overlapping, putExtent } from '../content/content.js';
@@ -23,7 +24,7 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import { privilegesLost } from '../api/modes.js';
 import type { AllocateMode, Caller } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
-import { FILE_BYTES_MAX, PACK_EXTENT_BYTES_MIN, SEEK_ROWS } from '../limits.js';
+import { FILE_BYTES_MAX, SEEK_ROWS } from '../limits.js';
 import type { WriteBack } from '../write/write-back.js';
 import type { LockedFiles } from './locked-files.js';
 
@@ -178,7 +179,7 @@ export class Ranges {
         const copied = sliceExtent(extent, start, stop);
         putExtent(change, to, { ...copied, offset: start + shift });
         copiedBytes += copied.bytes;
-        if (copied.kind === 'inline' && copied.bytes > PACK_EXTENT_BYTES_MIN) packableBytes += copied.bytes;
+        if (isPackable(copied)) packableBytes += copied.bytes;
       }
       const size = Math.max(to.size, reached);
       change.count(0, copiedBytes - droppedBytes);

@@ -36,6 +36,7 @@ import {
   referencesKey,
   TABLES,
 } from '../../index/schema/tables.js';
+import { traitsOf } from '../../index/schema/traits.js';
 import type { Counters } from '../../index/schema/work-rows.js';
 import { encodeCounters } from '../../index/schema/work-rows.js';
 import { encodeLocation } from '../../storage/format/location-codec.js';
@@ -71,17 +72,6 @@ export interface WrittenKey {
   readonly key: Uint8Array;
   readonly isDeleted: boolean;
 }
-
-const LOCKED_TABLES: ReadonlySet<number | undefined> = new Set([TABLES.extent, TABLES.symlink, TABLES.xattr]);
-/** The tables that the guard of mirrors watches, besides those of inodes and names. */
-const MIRROR_TABLES: ReadonlySet<number | undefined> = new Set([
-  ...LOCKED_TABLES,
-  TABLES.object,
-  TABLES.objectParts,
-  TABLES.bucket,
-  TABLES.version,
-  TABLES.upload,
-]);
 
 const NO_NAMES: ReadonlyMap<string, NameChange> = new Map();
 
@@ -181,8 +171,7 @@ export class MetadataTransaction implements Transaction {
   /** Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods below. */
   put(key: Uint8Array, value: Uint8Array): void {
     this.save(key);
-    if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
-    if (this.mirrorKeys !== undefined && MIRROR_TABLES.has(key[0])) this.mirrorKeys.push({ key, isDeleted: false });
+    this.#showGuards(key, false);
     if (key[0] === TABLES.extent) this.classWatch?.wroteExtent(key, value);
     this.#tx.put(key, value);
   }
@@ -193,9 +182,15 @@ export class MetadataTransaction implements Transaction {
    */
   delete(key: Uint8Array, valueBytes = 0): void {
     this.save(key, valueBytes);
-    if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: true });
-    if (this.mirrorKeys !== undefined && MIRROR_TABLES.has(key[0])) this.mirrorKeys.push({ key, isDeleted: true });
+    this.#showGuards(key, true);
     this.#tx.delete(key);
+  }
+
+  #showGuards(key: Uint8Array, isDeleted: boolean): void {
+    if (this.writtenKeys === undefined && this.mirrorKeys === undefined) return;
+    const guard = traitsOf(key)?.guard ?? 'none';
+    if (guard === 'locks') this.writtenKeys?.push({ key, isDeleted });
+    if (guard !== 'none') this.mirrorKeys?.push({ key, isDeleted });
   }
 
   /** Saves a row as it is committed, if the newest snapshot holds it. */

@@ -10,7 +10,6 @@ import {
   decodeSavedRow,
   decodeSnapshot,
   decodeSnapshotTotals,
-  holdsRow,
   parseChangeKey,
   savedRowKey,
   savedRowRange,
@@ -21,6 +20,7 @@ import {
   SNAPSHOT_SLOTS,
 } from '../../index/schema/snapshot-rows.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { holdsRow } from '../../index/schema/traits.js';
 import { versionLinkKey } from '../../index/schema/version-rows.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { VIEWED_CONTENTS_MAX, FILE_BYTES_MAX } from '../limits.js';

@@ -9,7 +9,7 @@ import type { Clock, Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../base/limits.js';
 import type { Committed, Row } from '../../index/api/index-store.js';
-import { type DirentRow, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
+import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeBytes, decodeOrder, encodeBytes } from '../../index/schema/dirent-row.js';
 import {
   changedInode,
@@ -24,6 +24,7 @@ import {
 import { direntRange, orderRange, orphanKey, parseOrderKey, symlinkKey, xattrKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
+import { emptyInode } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID, isRegular } from '../api/modes.js';
@@ -403,31 +404,13 @@ export function fresh(
   const made = fileType(mode) === S_IFLNK ? { mode, flags: 0 } : inherit(change, defaultAcl, ino, mode, caller);
   const contexts = caller.contexts ?? [];
   for (const { name, value } of contexts) change.put(xattrKey(ino, name), encodeBytes(value));
-  return {
-    ino,
-    mode: isDir && inherits ? made.mode | S_ISGID : made.mode,
-    links: isDir ? 2 : 1,
-    uid: caller.uid,
-    gid: inherits ? above.gid : caller.gid,
-    rdev: 0,
-    size: 0,
-    allocatedBytes: 0,
-    generation: 0,
-    flags: made.flags | (contexts.length > 0 ? INODE_HAS_XATTRS : 0) | (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0),
-    parent: 0,
-    nextCookie: isDir ? FIRST_COOKIE : 0,
-    atime: now,
-    mtime: now,
-    ctime: now,
-    btime: now,
-    quota: change.quotas.effective(above.quota),
-    changes: 0,
-    etag: '',
-    cookie: 0,
-    version: 0,
-    lockedUntilMs: 0,
-    writer: '',
-  };
+  const row = emptyInode(ino, isDir && inherits ? made.mode | S_ISGID : made.mode, now);
+  if (!isDir) row.links = 1;
+  row.uid = caller.uid;
+  row.gid = inherits ? above.gid : caller.gid;
+  row.flags = made.flags | (contexts.length > 0 ? INODE_HAS_XATTRS : 0) | (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0);
+  row.quota = change.quotas.effective(above.quota);
+  return row;
 }
 
 /** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */

@@ -5,8 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
-import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
-import { xattrKey, xattrRange } from '../../index/schema/tables.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import {
   ACCESS_ACL,
   aclWithin,
@@ -23,6 +22,7 @@ import { sameTime } from '../api/file-clock.js';
 import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
 import type { Omission } from '../api/snapshots.js';
+import { withXattr } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { xattrOf } from './private-paths.js';
 
@@ -138,12 +138,8 @@ export async function restoreAccess(
 }
 
 async function withAccess(change: MetadataTransaction, row: InodeRow, { mode, uid, gid, xattrs }: Access): Promise<InodeRow> {
-  let { flags } = row;
-  for (const [name, value] of xattrs) {
-    if (isEqual(await xattrOf(change, row, name), value)) continue;
-    if (value === undefined) change.delete(xattrKey(row.ino, name));
-    else change.put(xattrKey(row.ino, name), value);
-    flags = (await change.scan(xattrRange(row.ino, 1))).length > 0 ? flags | INODE_HAS_XATTRS : flags & ~INODE_HAS_XATTRS;
-  }
-  return changedInode(row, { mode, uid, gid, flags });
+  let changed = changedInode(row, { mode, uid, gid });
+  for (const [name, value] of xattrs)
+    if (!isEqual(await xattrOf(change, row, name), value)) changed = await withXattr(change, changed, name, value);
+  return changed;
 }

@@ -21,6 +21,7 @@ import { packableKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { BlobWriter } from '../content/blob-writer.js';
+import { isPackable } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { clearRange, dropContent, putExtent, type Step as Cleared, cutStep } from '../content/content.js';
 import type { FreshExtent, FreshFile } from '../packing/fresh-files.js';
@@ -31,7 +32,7 @@ import type { ActiveInode } from '../inodes/active-inode.js';
 import { withWriteBuffer } from '../inodes/active-inode.js';
 import { abortWriteBack, dropStagedBlobs } from '../content/staged-blobs.js';
 import type { Unsaved } from '../inodes/unsaved.js';
-import { PACK_EXTENT_BYTES_MIN, YIELD_EXTENTS } from '../limits.js';
+import { YIELD_EXTENTS } from '../limits.js';
 import { CommitPlanner, type Prepared } from './commit-plan.js';
 import type { WriteBack } from './write-back.js';
 
@@ -309,7 +310,7 @@ export class Committer {
     if (extent.kind === 'blob' && this.#options.metadataStore.locations.expected(extent.blob) !== undefined)
       change.registerBlob(extent.blob);
     putExtent(change, row, sliceExtent(extent, offset, reached));
-    const fresh = extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? [{ offset, bytes: reached - offset }] : [];
+    const fresh = isPackable(extent) ? [{ offset, bytes: reached - offset }] : [];
     // The rest of an extent that this one splits may begin at its end.
     const inline = [offset, reached];
     if (step.inline.length === 0) {

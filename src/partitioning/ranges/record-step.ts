@@ -10,15 +10,14 @@ import type { Extent } from '../../index/schema/extent-row.js';
 import { changedInode, hasName, INODE_HAS_XATTRS, INODE_HIDDEN, UNCHARGED, type InodeRow } from '../../index/schema/inode-row.js';
 import { encodePart, encodeUpload, partKey, partsIdOf, uploadKey, type UploadRow } from '../../index/schema/object-rows.js';
 import { replicationKey } from '../../index/schema/outbox-rows.js';
-import { orphanKey, packableKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
+import { orphanKey, xattrRange } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
 import { S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket, Owner } from '../../namespace/api/object-store.js';
 import type { NamePlace } from '../../namespace/api/tree-changes.js';
-import { putExtent } from '../../namespace/content/content.js';
-import { PACK_EXTENT_BYTES_MIN } from '../../namespace/limits.js';
+import { allocateInode, withExtents, withXattr } from '../../namespace/inodes/inode-writer.js';
 import { putVersion } from '../../objects/history.js';
 import { quotaOfKey, walk } from '../../objects/key-lookup.js';
 import { makeDirectories } from '../../objects/key-tree.js';
@@ -130,7 +129,7 @@ export class RecordStep {
     const entry = await this.change.dirent(place.parent, place.name);
     if (entry?.type === S_IFDIR) return isInSpan ? entry.ino : undefined;
     if (entry !== undefined) await this.#displace(names);
-    const made = this.#links.newRow(inode.mode, 0, this.now);
+    const made = allocateInode(this.change, inode.mode, 0, this.now);
     await this.#links.add(made, place, true);
     return made.ino;
   }
@@ -151,7 +150,7 @@ export class RecordStep {
 
   #file({ size, storageClass }: RecordOf<'file'>): void {
     const { change } = this;
-    const row = changedInode(this.#links.newRow(S_IFREG | 0o600, size, this.now), { writer: change.ownerQuotas.writerOf(UNCHARGED) });
+    const row = changedInode(allocateInode(change, S_IFREG | 0o600, size, this.now), { writer: change.ownerQuotas.writerOf(UNCHARGED) });
     change.putInode(withClass(row, classNamed(change.classes, storageClass)));
     this.cursor.ino = row.ino;
   }
@@ -159,19 +158,12 @@ export class RecordStep {
   async #xattr({ name, value }: RecordOf<'xattr'>): Promise<void> {
     if (this.cursor.ino === 0) return;
     const row = await this.#current();
-    this.change.put(xattrKey(row.ino, name), encodeBytes(value));
-    this.change.putInode(changedInode(row, { flags: row.flags | INODE_HAS_XATTRS }));
+    this.change.putInode(await withXattr(this.change, row, name, encodeBytes(value)));
     this.parts.xattrs.changedBy(this.change, row.ino);
   }
 
   async #extent(extent: Extent): Promise<void> {
-    const [{ change }, row] = [this, await this.#current()];
-    putExtent(change, row, extent);
-    change.count(0, extent.bytes);
-    change.putInode(changedInode(row, { allocatedBytes: row.allocatedBytes + extent.bytes }));
-    if (extent.kind !== 'inline' || extent.bytes <= PACK_EXTENT_BYTES_MIN) return;
-    change.put(packableKey(row.ino), encodeNumber(0));
-    change.onCommit(() => this.parts.packer.noteCopied(row.ino, extent.bytes));
+    this.change.putInode(withExtents(this.change, await this.#current(), [extent], this.parts.packer));
   }
 
   /** Returns the complete file, to which the caller must give a link. */

@@ -3,6 +3,7 @@ import type { Extent } from '../../index/schema/extent-row.js';
 import type { PartRow, UploadRow } from '../../index/schema/object-rows.js';
 import type { ReplicationRow } from '../../index/schema/outbox-rows.js';
 import type { QuotaRow } from '../../index/schema/quota-row.js';
+import type { Carrying, TablesWith } from '../../index/schema/traits.js';
 import type { VersionRow } from '../../index/schema/version-rows.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { NodeAttributes } from '../../namespace/api/tree-changes.js';
@@ -10,7 +11,7 @@ import type { NodeAttributes } from '../../namespace/api/tree-changes.js';
 export type Limits = Pick<QuotaRow, 'bytesMax' | 'inodesMax'>;
 
 /** What every partition of a split bucket has a copy of. */
-export interface SharedBucket {
+export interface SharedBucket extends Record<TablesWith<'moved', 'setting'>, unknown> {
   readonly bucket: Bucket;
   readonly quota: Limits | undefined;
 }
@@ -23,7 +24,9 @@ export interface MovedInode extends NodeAttributes {
 export const PRESENT_GENERATION = 'present';
 
 /** A file is `file`, its `xattr` and `extent` records, and then one of `name`, `version` and `part`, which gives it a link. */
-export type MovedRecord =
+export type MovedRecord = Carrying<TablesWith<'moved', 'record'>, { inode: 'file'; xattr: 'xattr'; extent: 'extent'; part: 'part' }, Moved>;
+
+type Moved =
   /** The path ends with a slash, or is empty for the top. Unless `isInSpan`, the directory only leads to the span. */
   | {
       readonly kind: 'directory';

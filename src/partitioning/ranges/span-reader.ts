@@ -10,6 +10,7 @@ import type { Extent } from '../../index/schema/extent-row.js';
 import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodePart, partRange, partsIdOf } from '../../index/schema/object-rows.js';
 import { replicationKey } from '../../index/schema/outbox-rows.js';
+import type { TablesWith } from '../../index/schema/traits.js';
 import { ACCESS_ACL } from '../../namespace/api/acl.js';
 import type { HeldBlobs } from '../../namespace/api/loans.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
@@ -88,7 +89,13 @@ export class SpanReader {
 
   async *batches(): AsyncGenerator<MovedRecord[], void, undefined> {
     let [batch, bytes] = [[] as MovedRecord[], 0];
-    for (const records of [this.#tree(), this.#escaped(), this.#versions(), this.#uploads(), this.#replications()])
+    const tables: Record<TablesWith<'moved', 'key'>, Records> = {
+      dirent: this.#tree(),
+      version: this.#versions(),
+      upload: this.#uploads(),
+      replication: this.#replications(),
+    };
+    for (const records of Object.values(tables))
       for await (const record of records) {
         if (batch.length >= MOVE_BATCH_RECORDS || bytes >= MOVE_BATCH_BYTES) {
           yield batch;
@@ -116,6 +123,7 @@ export class SpanReader {
       if (isOrdinary || record.kind !== 'xattr' || record.name !== ACCESS_ACL) yield record;
     for await (const { key, row } of this.#rows.entries())
       yield* isDirectory(row.mode) ? this.#directory(key, row, holds(this.span, key)) : this.#named(key, row);
+    yield* this.#escaped();
   }
 
   async *#escaped(): Records {
