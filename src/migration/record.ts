@@ -1,7 +1,6 @@
 /** Keeps what a bucket knows about its migration in one of its settings. The record holds no keys of the source. */
 import * as v from 'valibot';
 import { text, type Infer } from '../base/data/schemas.js';
-import { crashOnBug } from '../base/errors.js';
 import type { Bucket, ObjectStore } from '../namespace/api/object-store.js';
 import { bucketNamed } from '../pool/lifecycle/bucket-names.js';
 import { migrationSchema } from './reports.js';
@@ -18,12 +17,8 @@ type MigrationRecord = Infer<typeof recordSchema>;
 
 /** A record that cannot be read counts as absent, after which a run changes no setting that the bucket has. */
 export function recordOf(bucket: Bucket | undefined): MigrationRecord {
-  try {
-    return v.parse(recordSchema, JSON.parse(bucket?.settings.get(SETTING) ?? '{}'));
-  } catch (thrown) {
-    crashOnBug(thrown);
-    return { seen: {} };
-  }
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), recordSchema), bucket?.settings.get(SETTING) ?? '{}');
+  return parsed.success ? parsed.output : { seen: {} };
 }
 
 export function updateRecord(store: ObjectStore, name: string, fields: Partial<MigrationRecord>): Promise<void> {

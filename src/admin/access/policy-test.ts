@@ -4,6 +4,7 @@ import { OperatingError, refuse } from '../../base/errors.js';
 import { explain, type Decision, type Wanted } from '../../frontend/s3/access/request.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { policyText } from '../../frontend/s3/auth/keyring.js';
+import { bareBucket } from '../../frontend/s3/operations/buckets.js';
 import { plainAddress } from '../../frontend/s3/overload/addresses.js';
 import { actionNamed, targetOf, type Action } from '../../frontend/s3/policy/actions.js';
 import { NAME, resourceArn, roleArn, roleNamedBy } from '../../frontend/s3/policy/arns.js';
@@ -12,7 +13,6 @@ import { parseConditionKey } from '../../frontend/s3/policy/keys.js';
 import { roleNamed, userNamed } from '../../objects/accounts/references.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { User } from '../../namespace/api/accounts.js';
-import type { Bucket } from '../../namespace/api/object-store.js';
 import { parseVersionId } from '../../namespace/api/version-ids.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Parsed } from '../api/operation.js';
@@ -61,13 +61,8 @@ function wantedOf({ store }: AccessContext, request: Request, identity: Identity
     refuse('EINVAL', `${action} applies to a bucket, so give no key`);
   const version = versionId === undefined ? undefined : parseVersionId(versionId === 'null' ? versionId : versionId.padStart(16, '0'));
   if (versionId !== undefined && version === undefined) refuse('EINVAL', `"${versionId}" is not the id of a version`);
-  const bucket = action === 's3:CreateBucket' ? newBucket(name, identity) : bucketNamed(store, name);
+  const bucket = action === 's3:CreateBucket' ? bareBucket(name, identity?.user.name ?? '') : bucketNamed(store, name);
   return { action, bucket, key: key === '' ? undefined : key, version };
-}
-
-function newBucket(name: string, identity: Identity | undefined): Bucket {
-  const owner = identity?.user.name ?? '';
-  return { name, owner, directory: 0, createdSeconds: 0, madeDirectory: true, files: undefined, settings: new Map() };
 }
 
 /** Returns the values of `--context` by KEY/TAG. */

@@ -1,15 +1,11 @@
 /** Answers the calls of other partitions for this one's keys. */
 import { refuse } from '../../base/errors.js';
-import { conditionOf } from '../../frontend/s3/calls/condition.js';
-import { ObjectError, type Bucket, type Draft, type Precondition } from '../../namespace/api/object-store.js';
+import { withCondition } from '../../frontend/s3/calls/condition.js';
+import { ObjectError, type Bucket, type Draft } from '../../namespace/api/object-store.js';
 import { receiveDraft } from '../../partitioning/ranges/moved-drafts.js';
 import { sourceMethods } from '../partitions/remote-source.js';
 import { RemoteListeners } from './listeners.js';
-import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft, type WithTerms } from './protocol.js';
-
-function withCondition<T extends WithTerms<object>>(options: T): Omit<T, 'precondition'> & { precondition: Precondition | undefined } {
-  return { ...options, precondition: options.precondition && conditionOf(options.precondition) };
-}
+import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft } from './protocol.js';
 
 function withDraft<T>({ parts, call }: RangeContext, sent: SentDraft, publish: (draft: Draft) => Promise<T>): Promise<T> {
   return receiveDraft(parts, sent.from, sent, async (draft, lenders) => {

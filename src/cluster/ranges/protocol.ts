@@ -3,7 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import type { KeySpan } from '../../base/data/bucket-layout.js';
 import type { Log } from '../../base/log.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
-import type { Terms } from '../../frontend/s3/api/store.js';
+import type { WithTerms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
 import type { EventRow } from '../../namespace/api/outbox.js';
@@ -60,7 +60,6 @@ export interface OnBucket {
   readonly bucket: Pick<api.Bucket, 'name' | 'owner'>;
 }
 type OnKey = OnBucket & { readonly key: string };
-export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
 export type SentDraft = MovedDraft & { readonly from: number; readonly epoch: number };
 
 /** Each is answered by the partition itself, and fails with KeyMoved if that does not own the keys. */

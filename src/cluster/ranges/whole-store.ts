@@ -5,7 +5,7 @@
 import { Semaphore } from '../../base/async/semaphore.js';
 import { isSplit } from '../../base/data/bucket-layout.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
-import type { Condition } from '../../frontend/s3/api/store.js';
+import type { Condition, WithTerms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
 import { toBytes } from '../../objects/keys.js';
 import { sendDraft } from '../../partitioning/ranges/moved-drafts.js';
@@ -14,7 +14,7 @@ import { KeyRouter } from './key-router.js';
 import { REMOTE_READERS_MAX } from './limits.js';
 import { wholeOutbox } from './listeners.js';
 import { joinObjects, joinUploads, joinVersions } from './listings.js';
-import type { OnBucket, RangeContext, SentDraft, WithTerms } from './protocol.js';
+import type { OnBucket, RangeContext, SentDraft } from './protocol.js';
 
 const on = ({ name, owner }: api.Bucket): OnBucket => ({ bucket: { name, owner } });
 

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { integer, uuid } from '../../base/data/schemas.js';
-import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import type { StoredValue } from '../api/key-value.js';
 
 /** A cluster gets the second version with its first partition in a further etcd, and release 0.2.0 then refuses it. */
@@ -86,10 +86,7 @@ export function encodeRecord(record: object): Buffer {
 
 /** The message never quotes the value, which may hold the secret. @throws OperatingError EBADMSG */
 export function decodeRecord<Output>(schema: v.GenericSchema<unknown, Output>, { key, value }: StoredValue): Output {
-  try {
-    return v.parse(schema, JSON.parse(value.toString()));
-  } catch (thrown) {
-    crashOnBug(thrown);
-    throw new OperatingError('EBADMSG', `the key ${key} in etcd is damaged, or a newer version of Ostraka wrote it`);
-  }
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), value.toString());
+  if (parsed.success) return parsed.output;
+  throw new OperatingError('EBADMSG', `the key ${key} in etcd is damaged, or a newer version of Ostraka wrote it`);
 }

@@ -64,11 +64,6 @@ export function decodeCatalog(key: string, object: Buffer): Contents | 'damaged'
   if (!object.subarray(0, MAGIC.length).equals(MAGIC)) return 'damaged';
   if (!object.subarray(MAGIC.length + 1, BODY_OFFSET).equals(checksum(Buffer.from(key), body))) return 'damaged';
   if (object[MAGIC.length] !== VERSION) return 'newer';
-  try {
-    const parsed = v.safeParse(bodySchema, JSON.parse(body.toString()));
-    return parsed.success ? parsed.output : 'damaged';
-  } catch (error) {
-    if (error instanceof SyntaxError) return 'damaged';
-    throw error;
-  }
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), bodySchema), body.toString());
+  return parsed.success ? parsed.output : 'damaged';
 }

@@ -5,21 +5,14 @@ import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { borrowedRow } from '../../namespace/transactions/locations.js';
 import { borrowedBlobs, rowsOf, type Reading } from '../survey/rows.js';
-import type { Findings, Repair } from './finding.js';
+import type { Findings } from './finding.js';
+import { restoreRow } from './repairs.js';
 
 /** The blobs that a lender examines in one call. It may have to read them entirely. */
 const EXAMINED_BLOBS = 16;
 
 /** Returns those of a lender's blobs that it cannot read, or undefined if this process is not connected to the other partitions. */
 export type AskLender = (lender: number, blobs: readonly BlobId[]) => Promise<readonly BlobId[] | undefined>;
-
-function restored(key: Buffer, value: Buffer): Repair {
-  return async (change) => {
-    if ((await change.get(key)) !== undefined) return false;
-    change.put(key, value);
-    return true;
-  };
-}
 
 export async function checkLoans(reading: Reading, findings: Findings): Promise<void> {
   const { view } = reading;
@@ -29,7 +22,7 @@ export async function checkLoans(reading: Reading, findings: Findings): Promise<
       { blob },
       `borrowed blob ${blob} lacks one of its two rows`,
       'the row is rebuilt from the other',
-      restored(key, value),
+      restoreRow(key, value),
     );
   for (const part of ['used', 'returning'] as const)
     for await (const { blob, location } of borrowedBlobs(reading, part)) {

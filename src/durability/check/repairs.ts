@@ -79,6 +79,15 @@ export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
   };
 }
 
+/** Writes a row that is missing. */
+export function restoreRow(key: Buffer, value: Buffer): Repair {
+  return async (change) => {
+    if ((await change.get(key)) !== undefined) return false;
+    change.put(key, value);
+    return true;
+  };
+}
+
 /** Removes a row that should not exist. */
 export function dropRow(key: Buffer): Repair {
   return async (tx) => {

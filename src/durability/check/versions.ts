@@ -21,8 +21,8 @@ import { toText } from '../../objects/keys.js';
 import { isChanging } from '../../namespace/transactions/mirror-set.js';
 import { inodeAt, rowsOf, type Reading } from '../survey/rows.js';
 import type { Census } from './encoding.js';
-import type { Findings, Repair } from './finding.js';
-import { dropRow } from './repairs.js';
+import type { Findings } from './finding.js';
+import { dropRow, restoreRow } from './repairs.js';
 
 const shown = ({ key, version, ino }: VersionRow): string =>
   `${ino === 0 ? 'delete marker' : 'version'} ${versionIdText(version)} of the key ${JSON.stringify(toText(key))}`;
@@ -68,7 +68,7 @@ async function checkVersion(reading: Reading, findings: Findings, row: VersionRo
     );
   else if ((await reading.view.get(versionLinkKey(ino))) === undefined) {
     const message = `inode ${ino} does not record that it is ${shown(row)}`;
-    findings.add('version-link', place, message, 'the record is restored', restore(versionLinkKey(ino), encodeVersionLink(row)));
+    findings.add('version-link', place, message, 'the record is restored', restoreRow(versionLinkKey(ino), encodeVersionLink(row)));
   }
 }
 
@@ -79,7 +79,13 @@ async function checkLink(reading: Reading, findings: Findings, link: VersionRow,
   // A damaged row is removed first.
   if (value !== undefined && (attempt(() => decodeVersion({ key, value }))?.ino ?? ino) === ino) return;
   if (value === undefined && hasBucket && (await isHidden(reading, ino)))
-    findings.add('version-link', { ino }, `${shown(link)} is missing from its bucket`, 'it is restored', restore(key, encodeVersion(link)));
+    findings.add(
+      'version-link',
+      { ino },
+      `${shown(link)} is missing from its bucket`,
+      'it is restored',
+      restoreRow(key, encodeVersion(link)),
+    );
   else
     findings.add(
       'version-link',
@@ -88,14 +94,6 @@ async function checkLink(reading: Reading, findings: Findings, link: VersionRow,
       'the record is removed',
       dropRow(versionLinkKey(ino)),
     );
-}
-
-function restore(key: Buffer, value: Buffer): Repair {
-  return async (change) => {
-    if ((await change.get(key)) !== undefined) return false;
-    change.put(key, value);
-    return true;
-  };
 }
 
 /** Returns true if the key has no file although its newest version row is no delete marker. A damaged row leaves that open. */

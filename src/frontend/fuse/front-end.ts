@@ -21,7 +21,7 @@ import type { Traffic } from '../../base/data/traffic.js';
 import type { Log } from '../../base/log.js';
 import type { FuseChannel } from '../../base/native/native-fuse.js';
 import type { Ino, Namespace } from '../../namespace/api/namespace.js';
-import type { OperationStats, Describe } from '../api/mount.js';
+import type { OperationStats, Describe, MountStats } from '../api/mount.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
 import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';
 import type { Context, Operation } from './operations/context.js';
@@ -76,15 +76,6 @@ export interface FrontEndOptions extends FlagOptions {
    * the refused writes to the namespace.
    */
   readonly loseWrite?: LoseWrite | undefined;
-}
-
-export interface FrontEndStats {
-  readonly requests: number;
-  /** Requests answered with EIO, or with EINVAL because they could not be decoded. */
-  readonly failures: number;
-  readonly underWay: number;
-  readonly interrupts: number;
-  readonly openFiles: number;
 }
 
 /** Requests that change nothing, and so may be answered with EINTR when their caller dies. A change must not be reported as not done. */
@@ -202,7 +193,7 @@ export class FuseFrontEnd {
     return this.#negotiated;
   }
 
-  get stats(): FrontEndStats {
+  get stats(): Omit<MountStats, 'replyErrors' | 'notifyErrors'> {
     return {
       requests: this.#requests,
       failures: this.#failures,

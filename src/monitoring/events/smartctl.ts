@@ -1,7 +1,6 @@
 /** Reads the JSON output of smartctl 7 for ATA, SCSI and NVMe devices. A field that is missing or malformed costs only itself. */
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
-import { crashOnBug } from '../../base/errors.js';
 import type { SmartReadings } from '../api/status-report.js';
 import { HARD_DISK_CELSIUS_WARNED, SSD_CELSIUS_WARNED } from './limits.js';
 
@@ -33,12 +32,8 @@ const outputSchema = v.object({
 type Output = Partial<v.InferOutput<typeof outputSchema>>;
 
 export function parseSmartctl(json: string): Output {
-  try {
-    return v.parse(outputSchema, JSON.parse(json));
-  } catch (error) {
-    crashOnBug(error);
-    return {};
-  }
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), outputSchema), json);
+  return parsed.success ? parsed.output : {};
 }
 
 /** The exit status cannot tell this from a device that could not be opened. */

@@ -1,6 +1,5 @@
 /** The ACL of a bucket or an object: its stored form, and the actions that its grants allow. */
 import * as v from 'valibot';
-import { crashOnBug } from '../../../base/errors.js';
 import { aclIdOf } from '../../../namespace/api/access-settings.js';
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
 import type { Action } from '../policy/actions.js';
@@ -51,13 +50,8 @@ export function encodeBucketAcl(acl: Acl): string | undefined {
 /** Root can store anything through the mount. What is not valid grants nothing. */
 function decode(text: string | undefined, id: string): Acl {
   if (text === undefined) return PRIVATE_ACL;
-  try {
-    const { success, output } = v.safeParse(storedSchema, JSON.parse(text));
-    return success && output.bucket === id ? { owner: output.owner, grants: output.grants } : PRIVATE_ACL;
-  } catch (error) {
-    crashOnBug(error);
-    return PRIVATE_ACL;
-  }
+  const { success, output } = v.safeParse(v.pipe(v.string(), v.parseJson(), storedSchema), text);
+  return success && output.bucket === id ? { owner: output.owner, grants: output.grants } : PRIVATE_ACL;
 }
 
 export const decodeAcl = (bucket: Bucket, metadata: Metadata): Acl => decode(metadata.get(ACL_ENTRY), aclIdOf(bucket));

@@ -19,6 +19,7 @@ export interface Terms {
 
 export type Condition = store.Precondition & { readonly terms: Terms };
 
+export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
 export type Conditional<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Condition | undefined };
 
 /** Promises that the caller uses only a reader's `info` and `parts`, or that it may also read, but has no draft share the content. */

@@ -1,6 +1,6 @@
 /** Evaluates the terms of a conditional write or deletion. The owner of the pool does so inside the transaction. */
 import type { ObjectSummary } from '../../../namespace/api/object-store.js';
-import type { Condition, Terms } from '../api/store.js';
+import type { Condition, Terms, Conditional, WithTerms } from '../api/store.js';
 import { S3Error } from '../protocol/errors.js';
 import { shownSeconds } from './formats.js';
 
@@ -33,4 +33,8 @@ export function conditionOf(terms: Terms): Condition {
       throw preconditionFailed('x-amz-if-match-last-modified-time');
   };
   return Object.assign(check, { terms });
+}
+
+export function withCondition<Options extends WithTerms<object>>(options: Options): Conditional<Options> {
+  return { ...options, precondition: options.precondition && conditionOf(options.precondition) };
 }

@@ -47,13 +47,8 @@ export const envelopeLine = (envelope: Envelope): string => `${ENVELOPE}: ${JSON
 /** Removes the envelope from a request's headers. Returns undefined if it has no valid one. */
 export function takeEnvelope(rawHeaders: string[], token: string): Envelope | undefined {
   const [name, text = ''] = rawHeaders.splice(0, 2);
-  try {
-    const parsed = v.safeParse(envelopeSchema, JSON.parse(text));
-    return name === ENVELOPE && parsed.success && parsed.output.token === token ? parsed.output : undefined;
-  } catch (error) {
-    crashOnBug(error);
-    return undefined;
-  }
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), envelopeSchema), text);
+  return name === ENVELOPE && parsed.success && parsed.output.token === token ? parsed.output : undefined;
 }
 
 /** A server that stops writes this to every connection. It answers a request that is on its way, which the server will not read. */

@@ -25,7 +25,7 @@ async function allBuckets({ store, others }: Call): Promise<BucketSummary[]> {
 }
 
 /** Returns what policies see of a bucket that is new, or whose settings are not at hand. */
-function bareBucket(name: string, owner: string): Bucket {
+export function bareBucket(name: string, owner: string): Bucket {
   return { name, owner, directory: 0, createdSeconds: 0, madeDirectory: true, files: undefined, settings: new Map() };
 }
 

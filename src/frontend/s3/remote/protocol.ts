@@ -3,7 +3,7 @@ import type * as store from '../../../namespace/api/object-store.js';
 import type { BucketRules, Cause, EventRow, ReplicationStatus } from '../../../namespace/api/outbox.js';
 import type { BlobPlaces, BlobRecipe, EncodedFields, Span } from '../../../storage/api/direct.js';
 import type { BucketSummary } from '../api/partition.js';
-import type { ServedOutbox, Terms } from '../api/store.js';
+import type { ServedOutbox, WithTerms } from '../api/store.js';
 import type { SettingsChange } from './settings.js';
 import type { Place } from './shared-memory.js';
 
@@ -24,8 +24,6 @@ export type NewDraft = readonly [
 
 /** A draft that is to be published, with its last bytes. A small one does not exist in the owner before that. */
 export type Content = readonly [draft: Handle | NewDraft, last: Place | undefined];
-
-export type WithTerms<Options> = Omit<Options, 'precondition'> & { readonly precondition?: Terms | undefined };
 
 /** The metadata for which the worker has authorised a change, or `any`. Undefined stands for none, and so asks what the object has. */
 export type Approved = store.Metadata | undefined | 'any';

@@ -9,23 +9,11 @@ import type * as api from '../../../namespace/api/object-store.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
 import type { PinnedRange } from '../../../storage/api/direct.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
-import type { Conditional } from '../api/store.js';
-import { conditionOf } from '../calls/condition.js';
+import { withCondition } from '../calls/condition.js';
 import type { Channel } from './channel.js';
 import { HostedRange } from './hosted-range.js';
 import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
-import type {
-  Approved,
-  BucketName,
-  Content,
-  Handle,
-  NewDraft,
-  Opened,
-  Rechecked,
-  StoreCalls,
-  StoreNotices,
-  WithTerms,
-} from './protocol.js';
+import type { Approved, BucketName, Content, Handle, NewDraft, Opened, Rechecked, StoreCalls, StoreNotices } from './protocol.js';
 import { SettingsFeed } from './settings.js';
 import { bytesAt, type Place, type Slabs } from './shared-memory.js';
 
@@ -49,10 +37,6 @@ interface HostedDraft {
 
 const misused = (what: string): never => refuse('EPROTO', `a worker has ${what}`);
 const storedBytes = ({ size, customerKey }: api.ObjectInfo): number => customerKey?.storedBytes ?? size;
-
-function withCondition<Options extends WithTerms<object>>(options: Options): Conditional<Options> {
-  return { ...options, precondition: options.precondition && conditionOf(options.precondition) };
-}
 
 /** Makes a change only if the object has the metadata for which the worker has authorised it. */
 async function ifApproved(approved: Approved, change: (check: api.MetadataCheck | undefined) => Promise<boolean>): Promise<Rechecked> {
