@@ -1474,6 +1474,29 @@ export interface Operations {
       warnings: ReadonlyArray<string>;
     };
   };
+  /** List the background tasks. */
+  'task-list': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<{
+        name: string;
+        description: string;
+        state: "idle" | "running" | "failing" | "held" | "stopped";
+        /** Seconds since 1970. */
+        last_success_at: number | null;
+        /** Why the task fails or is held. */
+        reason: string | null;
+      }>;
+    };
+  };
+  /** Accept the date that the clock shows. */
+  'clock-trust': {
+    request: Record<string, never>;
+    answer: {
+      /** Seconds since 1970. */
+      now: number;
+    };
+  };
   /** Control or report a long job. */
   'job': {
     request: {

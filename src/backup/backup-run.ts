@@ -193,7 +193,7 @@ export class BackupRun {
     if (!isFolder) refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
-    const keepsAll = site.pool.undecided || isPresent(snapshot);
+    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot);
     if (keepsAll && (await destination.canKeepAll?.()) === false)
       this.#notes.add('The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.');
     const delivery: Delivery = {
@@ -242,7 +242,8 @@ export class BackupRun {
   }
 
   async #expire(delivery: Delivery): Promise<void> {
-    if (this.site.pool.undecided) return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
+    if (this.site.pool.namespace.gate.undecided)
+      return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
     this.work.gauge.begin('expiring');
     try {
       this.#count(await this.destination.expire(delivery, this.backup));

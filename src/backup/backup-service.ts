@@ -2,10 +2,10 @@
  * Keeps the backups of a pool and runs them by their schedules. All work on copies passes through `perform`, so that the daemon can end it.
  * One piece of work at a time has a backup to itself: a run, a check, or a change of its definition.
  */
-import type { Cancel } from '../base/async/clock.js';
 import { Mutex } from '../base/async/mutex.js';
-import { repeatEvery } from '../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse, orElse } from '../base/errors.js';
+import { backoffMs } from '../base/tasks/backoff.js';
+import type { Task, TaskStatus } from '../base/tasks/task.js';
 import { isDirectoryAddress } from '../disk/object/directory-address.js';
 import { SUSPECTS_MAX } from './limits.js';
 import { cancelled } from './transfer/pump.js';
@@ -24,8 +24,7 @@ import { Verification } from './verification.js';
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. */
 const POLL_MS = 5000;
-/** The pause after a failed run begins with the first of these, and doubles up to the second. */
-const [RETRY_MS, RETRY_MS_MAX] = [15_000, 900_000];
+const RETRY = { firstMs: 15_000, maxMs: 900_000 };
 /** Each run holds some dozens of MiB. With two, a slow destination does not hold up all the others. */
 const SCHEDULED_RUNS_MAX = 2;
 /** A stored failure is cut to this length. */
@@ -57,31 +56,48 @@ export class BackupService implements CopiesReporter {
   /** What has each backup to itself. */
   readonly #owners = new Map<string, { readonly work: Performance; readonly ended: Promise<unknown> }>();
   readonly #scheduled = new Set<string>();
-  readonly #retries = new Map<string, { readonly pauseMs: number; readonly atMs: number }>();
+  readonly #retries = new Map<string, { readonly failures: number; readonly atMs: number }>();
   readonly #adding = new Mutex();
-  #stopPolling: Cancel | undefined;
-  #isStopped = false;
+  readonly #task: Task;
 
   constructor(options: SiteOptions) {
     this.site = new Site(options);
     this.definitions = new Definitions(options.pool.index, options.pool.secrets);
+    const tasks = options.pool.namespace.tasks.group(options);
+    // A pool that is read-only or undecided needs its copy most. Each run asks the gate before it lets points expire.
+    this.#task = tasks.add({
+      name: 'backup-schedule',
+      what: 'the backup schedule',
+      effect: 'reads',
+      everyMs: POLL_MS,
+      step: () => this.round(),
+    });
+    tasks.include(async () => (await this.#readable().catch(orElse([]))).map((backup) => this.#statusOf(backup)));
+  }
+
+  /** The status reports definitions that cannot be read. */
+  async #readable(): Promise<Backup[]> {
+    const all = await Promise.all((await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)));
+    return all.filter((backup) => backup !== undefined);
+  }
+
+  #statusOf({ name, lastFailure, lastGood, damage }: Backup): TaskStatus {
+    const reason = lastFailure?.message ?? (damage?.newest === true ? 'the newest copy is damaged' : undefined);
+    const state = reason !== undefined ? 'failing' : this.#owners.has(name) ? 'running' : 'idle';
+    return { name: `backup/${name}`, what: 'a backup', state, succeededAt: lastGood?.at, reason };
   }
 
   /** Starts the schedules. Commands work without it. */
   start(): void {
-    if (this.#isStopped) this.site.mirrors.resume();
-    this.#isStopped = false;
-    this.#stopPolling ??= repeatEvery(this.site.clock, POLL_MS, () => this.round());
+    if (this.#task.stopped) this.site.mirrors.resume();
+    this.#task.start();
   }
 
   /** Ends all transfers, and waits until they have saved their progress. The service can be started again. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#stopPolling?.();
-    this.#stopPolling = undefined;
     const why = 'the transfer was interrupted, because the daemon is stopping or restarting';
     for (const { abort } of this.#performing.keys()) abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
-    await Promise.all([this.site.mirrors.pause(), ...this.#performing.values()]);
+    await Promise.all([this.#task.stop(), this.site.mirrors.pause(), ...this.#performing.values()]);
   }
 
   /** @param connection ends the work when it aborts */
@@ -90,7 +106,7 @@ export class BackupService implements CopiesReporter {
     const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
     const end = (): void => abort.abort(cancelled('the command has ended'));
     const run = async (): Promise<T> => {
-      if (this.#isStopped || connection?.aborted === true) throw cancelled('the daemon is stopping or restarting');
+      if (this.#task.stopped || connection?.aborted === true) throw cancelled('the daemon is stopping or restarting');
       return act(work);
     };
     connection?.addEventListener('abort', end);
@@ -258,8 +274,9 @@ export class BackupService implements CopiesReporter {
       } catch (thrown) {
         const { code, message } = asOperatingError(thrown);
         if (work.signal.aborted) throw asOperatingError(work.signal.reason);
-        const pauseMs = Math.min(RETRY_MS_MAX, 2 * (this.#retries.get(name)?.pauseMs ?? RETRY_MS / 2));
-        this.#retries.set(name, { pauseMs, atMs: site.clock.monotonicMs() + Math.min(pauseMs, 1000 * (backup.everySeconds ?? Infinity)) });
+        const failures = (this.#retries.get(name)?.failures ?? 0) + 1;
+        const pauseMs = Math.min(backoffMs(RETRY, failures), 1000 * (backup.everySeconds ?? Infinity));
+        this.#retries.set(name, { failures, atMs: site.clock.monotonicMs() + pauseMs });
         site.log('error', `a backup has failed: ${message}`, { name, code });
         await this.#recordFailure(backup, { code, message }, isOpen, false);
         throw thrown;
@@ -315,7 +332,7 @@ export class BackupService implements CopiesReporter {
       return this.#withDestinationOf(backup, work, async (destination) => {
         if (destination.forget === undefined)
           refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
-        if (this.site.pool.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+        if (this.site.pool.namespace.gate.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
         const verification = this.#verification(backup, destination);
         // What was missing at the last check may be back.
         const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
@@ -339,14 +356,11 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  /** Starts the runs that are due, the longest overdue first. The status reports definitions that cannot be read. */
+  /** Starts the runs that are due, the longest overdue first. */
   async round(): Promise<void> {
     const { clock } = this.site;
-    const read = async (): Promise<(Backup | undefined)[]> =>
-      Promise.all((await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)));
     const busy = new Set(this.#owners.keys());
-    const all = (await this.perform(undefined, read).catch(ignoreFailure)) ?? [];
-    const due = all.filter((backup): backup is Backup => backup !== undefined && isDue(backup, clock.now().seconds));
+    const due = (await this.#readable()).filter((backup) => isDue(backup, clock.now().seconds));
     const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
       const mustWait = busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);

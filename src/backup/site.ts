@@ -12,7 +12,7 @@ import type { Pool } from '../pool/pool.js';
 import type { Meter } from './meter.js';
 
 export interface SiteOptions {
-  readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'undecided' | 'readOnlyReason'> & {
+  readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'readOnlyReason'> & {
     readonly diskSet: { readonly membership: { readonly poolId: Uuid } };
   };
   readonly clock: Clock;
@@ -76,7 +76,7 @@ export class Site implements SiteOptions {
   async dropSnapshot({ id, name }: Pick<Snapshot, 'id' | 'name'>): Promise<boolean> {
     const { snapshots } = this.pool.namespace;
     if (snapshots.get(name)?.id !== id) return true;
-    if (this.pool.undecided) return false;
+    if (this.pool.namespace.gate.undecided) return false;
     try {
       await snapshots.delete(name);
       return true;

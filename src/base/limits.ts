@@ -69,8 +69,10 @@ export const READ_ALONE_BYTES_MAX = 64 * KiB;
 export const BUFFERS_REST_MS = 1_000;
 /** The pause between two checks of a background service for work. */
 export const BACKGROUND_INTERVAL_MS = 500;
-/** After each failure of background work, the pause before the next attempt doubles, up to this. */
-export const REPEAT_PAUSE_MS_MAX = 60_000;
+/** The most pieces of cleanup that wait to be repeated. The next start finds the others. */
+export const LEFTOVERS_MAX = 4096;
+/** The pauses of a task that fails. */
+export const TASK_RETRY = { firstMs: 1000, maxMs: 60_000 };
 
 /** How often a start adopts a newer membership before it gives up, because another process must be changing the disks. */
 export const MEMBERSHIP_TRIES_MAX = 4;

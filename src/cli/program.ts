@@ -65,6 +65,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
   'Monitoring:': {
     console: ['serve the web console, metrics and admin API', async () => (await import('./commands/s3/servers.js')).webConsole],
     iostat: ['show the reads and writes of pools and disks', async () => (await import('./commands/monitoring/iostat.js')).iostat],
+    tasks: ['list the background tasks of a pool', async () => (await import('./commands/monitoring/tasks.js')).tasks],
     events: ['show what has happened to a pool', async () => (await import('./commands/monitoring/events.js')).events],
     alert: ['report trouble by mail, webhook or command', async () => (await import('./commands/monitoring/alert.js')).alert],
     audit: ['search the audit log', async () => (await import('./commands/monitoring/audit.js')).audit],

@@ -151,7 +151,7 @@ export class Daemon {
     const control = (call: Call): Promise<unknown> => recorder.run(call, () => front?.control(call, () => local(call)) ?? local(call));
     const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
     const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
-    const schedules = (this.#schedules = createSchedules(pool, audit, log, () => s3.settings, front));
+    const schedules = (this.#schedules = createSchedules({ ...options.environment, pool, log }, audit, () => s3.settings, front));
     const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
     const fixed = { ...services, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };
     const service = this.#service(pool, s3, monitoring);
@@ -188,16 +188,15 @@ export class Daemon {
     await monitoring.events.start(this.#lasting);
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
-    if (!readOnly) schedules.scheduler.start();
+    schedules.scheduler.task.start(0);
     await this.#startObjectChanges();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
   }
 
   /** These start after the mount, because their changes must reach the kernel's cache (I11). */
   async #startObjectChanges(): Promise<void> {
-    const acting = !this.#options.mountOptions.readOnly && this.#pool?.undecided === false ? this.#schedules : undefined;
-    acting?.lifecycle.start();
-    void acting?.targets.start();
+    this.#schedules?.lifecycle.task.start();
+    void this.#schedules?.targets.start();
     if (!this.#options.mountOptions.readOnly) this.#schedules?.backups.start();
     this.#schedules?.migrations.start();
     await this.#s3?.start();
@@ -263,9 +262,6 @@ export class Daemon {
       snapshots: this.#schedules && (await reportSnapshots(pool, this.#schedules.scheduler)),
       copies: this.#schedules?.backups,
       targets: await this.#schedules?.targets.reports(),
-      moveFailure: this.#options.front?.ranges.failure,
-      lifecycleFailure: this.#schedules?.lifecycle.failure,
-      scheduleFailure: this.#schedules?.scheduler.failure,
       stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#session.state?.overfull,
@@ -403,7 +399,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.stop()]);
+      await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.task.stop()]);
       await this.#options.front?.drain();
       await this.#monitoring?.events.stop();
       await this.#pool?.close();

@@ -1,7 +1,5 @@
 /** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
 import type { Host } from '../admin/api/host.js';
-import { systemClock, systemRandom } from '../base/async/clock.js';
-import type { Log } from '../base/log.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
 import type { AuditLog } from '../monitoring/audit/audit-log.js';
 import type { PartitionFront } from '../node/partition/front.js';
@@ -9,30 +7,35 @@ import { BackupService } from '../backup/backup-service.js';
 import { sentBases } from '../backup/sent-bases.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
-import { MigrationService } from '../migration/migration-service.js';
-import type { Pool } from '../pool/pool.js';
+import { MigrationService, type MigrationOptions } from '../migration/migration-service.js';
 import { TargetService } from '../targets/target-service.js';
 
 export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'>;
 
 export function createSchedules(
-  pool: Pool,
-  audit: AuditLog,
-  log: Log,
+  { pool, clock, random, log }: MigrationOptions,
+  audit: Pick<AuditLog, 'recordLifecycle'>,
   s3Settings: () => { readonly region?: string | undefined; readonly blockPublicAccess?: boolean | undefined } | undefined,
   front?: PartitionFront,
 ): Schedules {
-  const { objects, snapshots, activity } = pool.namespace;
-  const parts = { pool, clock: systemClock, random: systemRandom, log };
-  const uploadExpiryDays = (): number => (pool.undecided ? 0 : pool.settings.uploadExpiryDays);
+  const { objects, snapshots, tasks, gate } = pool.namespace;
+  const parts = { pool, clock, random, log };
+  const uploadExpiryDays = (): number => (gate.undecided ? 0 : pool.settings.uploadExpiryDays);
   return {
-    lifecycle: new LifecycleService({ ...parts, store: objects, activity, record: audit.recordLifecycle.bind(audit), uploadExpiryDays }),
+    lifecycle: new LifecycleService({
+      ...parts,
+      store: objects,
+      namespace: pool.namespace,
+      record: audit.recordLifecycle.bind(audit),
+      uploadExpiryDays,
+    }),
     scheduler: new SnapshotScheduler({
       ...parts,
       index: pool.index,
       store: snapshots,
       inherited: front?.shared?.schedule,
-      keepsAll: pool.undecided,
+      tasks: tasks.group(parts),
+      gate,
       bases: () => sentBases(pool.index),
     }),
     backups: new BackupService({ ...parts, blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true }),

@@ -1,8 +1,9 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
+import { Supervisor } from '../base/tasks/supervisor.js';
 import { Activity } from '../namespace/api/activity.js';
+import { PoolGate } from '../namespace/gate.js';
 import { PoolObjects } from '../objects/pool-objects.js';
 import { AttributeChanges } from '../namespace/files/attributes.js';
-import { Background } from '../base/async/background.js';
 import { BlobWriter } from '../namespace/content/blob-writer.js';
 import { Budget } from '../namespace/inodes/budget.js';
 import { BufferPool } from '../base/data/buffers.js';
@@ -55,7 +56,8 @@ export interface Components {
   readonly kept: KeptBlobs;
   readonly lostExtents: LostExtents;
   readonly oldState: OldState;
-  readonly background: Background;
+  readonly gate: PoolGate;
+  readonly tasks: Supervisor;
   readonly quotas: QuotaKeeper;
   readonly ownerQuotas: OwnerQuotaKeeper;
   readonly space: Space;
@@ -98,19 +100,20 @@ export interface NamespaceState {
 }
 
 export function createComponents(options: NamespaceOptions, { stopped, checkWritable }: NamespaceState): Components {
-  const { index, storage, clock, log, settings, epoch, onInvalidate = (): void => undefined } = options;
-  const metadataStore = new MetadataStore(index, storage, log);
+  const { index, storage, clock, random, secrets, log, settings, epoch, onInvalidate = (): void => undefined } = options;
+  const metadataStore = new MetadataStore(index, storage, log, clock);
   const pins = new Pins();
-  const background = new Background(log);
+  const gate = new PoolGate(metadataStore, options.readOnly);
+  const tasks = new Supervisor({ clock, log, gate });
   const space = new Space(index, storage, clock, metadataStore.classes);
   const budget = new Budget(settings.writeBackBytesMax);
   const unsaved = new Unsaved(options.unsaved, options.written);
-  const activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, background);
+  const activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, tasks);
   const windows = windowPool(options);
   const memory = new ChunkMemory(budget, windows);
   const writer = new BlobWriter(storage, metadataStore, space, windows);
   const fileClock = new FileClock(clock);
-  const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, background, unsaved };
+  const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, tasks, unsaved };
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
   const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
   const rewriting = { ...common, activeInodes, pins, kept, newWriteBackId: () => writeBack.newWriteBackId() };
@@ -125,8 +128,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
-  const linkedLocks = new LinkedLocks(index, clock);
-  metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks, clock);
+  const linkedLocks = new LinkedLocks(index, clock, metadataStore.clockWatch);
+  metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks);
   const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
   const files = new Files({ index, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
@@ -135,17 +138,16 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
   const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, objects: () => objects });
-  const { random, secrets } = options;
   const objects = new PoolObjects({ ...common, ...parts, outbox, random, secrets, lockedFiles, stopped, checkWritable, beforeFeature });
-  const scheduler = new CommitScheduler(writeBack, committer, budget, background, clock, settings);
+  const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
-  const quotas = new QuotaKeeper({ metadataStore, clock, background, stopped, assignParts: () => objects.uploads.assignQuotas() });
+  const quotas = new QuotaKeeper({ metadataStore, clock, tasks, stopped, assignParts: () => objects.uploads.assignQuotas() });
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
   const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
   const classes = new PoolClasses({ ...rewriting, changes: objects.changes, stopped });
-  const loans = new PoolLoans({ ...rewriting, changes, classes, log, checkWritable, readOnly: options.readOnly });
+  const loans = new PoolLoans({ ...rewriting, changes, classes, log, stopped, checkWritable, readOnly: options.readOnly });
   return {
     objects,
     outbox,
@@ -166,7 +168,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     kept,
     lostExtents: lostExtentsOf(rewriting, objects),
     oldState,
-    background,
+    gate,
+    tasks,
     space,
     budget,
     activeInodes,

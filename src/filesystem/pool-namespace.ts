@@ -8,6 +8,7 @@ import { asOperatingError, refuse } from '../base/errors.js';
 import type { Location } from '../base/data/location.js';
 import { type Committed, readOnlyError } from '../index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
+import { isUndecided } from '../index/schema/pool-rows.js';
 import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
 import { classOf } from '../index/schema/class-rows.js';
@@ -68,6 +69,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   async start(): Promise<void> {
     const { readOnly, clock, epoch, log, inherited } = this.#options;
     const damage = await this.metadataStore.load();
+    this.gate.undecided = await isUndecided(this.metadataStore.index);
     await this.objects.load();
     await this.outbox.load();
     await this.space.refresh();
@@ -79,20 +81,19 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.metadataStore, blob, clock));
     await initialiseNamespace(this.metadataStore, clock);
     const cuts = await finishCuts(this.metadataStore, clock);
-    const cleared = clearDeadSessions(this.metadataStore, this.#components.activeInodes, {
-      epoch,
-      clock,
-      log,
-      stopped: () => this.#closing,
-    }).then(({ writeBacks, orphans }) => {
+    const { activeInodes, linkedLocks } = this.#components;
+    const once = (name: string, what: string, step: () => Promise<void>): void =>
+      this.tasks.add({ name, what, effect: 'writes', step }).run();
+    once('crash-cleanup', 'cleanup after the previous daemon', async () => {
+      const stopped = (): boolean => this.#closing;
+      const { writeBacks, orphans } = await clearDeadSessions(this.metadataStore, activeInodes, { epoch, clock, log, stopped });
       if (cuts + writeBacks + orphans > 0)
         log('info', 'cleaned up the unfinished work of the previous daemon', { cuts, uploads: writeBacks, orphans });
     });
-    this.#components.background.run('cleanup after the previous daemon', cleared);
-    if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
+    if (this.metadataStore.countsChanges) once('upload-cleanup', 'removal of ended uploads', () => this.objects.uploads.resume());
     this.#components.snapshots.resume();
     this.mirrors.resume();
-    this.#components.background.run('survey of locks', this.#components.linkedLocks.start());
+    once('lock-survey', 'survey of locks', () => linkedLocks.start());
     this.packer.start();
     this.outbox.resume();
     this.objects.keyMover.start(inherited !== undefined);
@@ -330,8 +331,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   release(ino: Ino, handle: Handle): Awaitable<void> {
     const staleTimes = this.#components.activeInodes.get(ino)?.staleTimes === true;
     return when(this.#components.files.release(ino, handle), () => {
-      if (staleTimes || this.#components.writeBack.staleSizes.has(ino))
-        this.#components.background.run(`invalidation of inode ${ino}`, this.#haveForgotten(ino, staleTimes));
+      if (staleTimes || this.#components.writeBack.staleSizes.has(ino)) void this.tasks.finish(() => this.#haveForgotten(ino, staleTimes));
     });
   }
 
@@ -426,20 +426,20 @@ export class PoolNamespace extends PublicComponents implements Namespace {
 
   /** Resolves when no background work is running. */
   async idle(): Promise<void> {
-    await this.#components.background.idle();
+    await this.tasks.idle();
   }
 
   async close(): Promise<void> {
     this.#closing = true;
     this.#components.scheduler.stop();
-    this.packer.stop();
-    this.outbox.close();
-    this.#components.snapshots.close();
+    // Files are committed while the steps in progress end.
+    this.tasks.track(this.tasks.stop());
     await Promise.all([this.loans.close(), this.mirrors.pause()]);
     try {
       if (this.#options.index.writable) await this.syncAll();
     } finally {
-      await this.#components.background.idle();
+      await this.tasks.idle();
+      await this.tasks.stop();
       this.#components.fetcher.close();
       this.#components.windows.close();
       this.objects.close();

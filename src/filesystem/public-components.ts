@@ -8,6 +8,8 @@ import type { Components } from './components.js';
 export class PublicComponents {
   /** The durability services change rows through the store, and respect the readers' pins. */
   readonly metadataStore: Components['metadataStore'];
+  readonly tasks: Components['tasks'];
+  readonly gate: Components['gate'];
   readonly pins: Components['pins'];
   readonly loans: Components['loans'];
   readonly kept: Components['kept'];
@@ -38,6 +40,8 @@ export class PublicComponents {
 
   constructor(components: Components) {
     this.metadataStore = components.metadataStore;
+    this.tasks = components.tasks;
+    this.gate = components.gate;
     this.pins = components.pins;
     this.loans = components.loans;
     this.kept = components.kept;

@@ -7,6 +7,7 @@ import type { Clock, Random } from '../base/async/clock.js';
 import { Semaphore } from '../base/async/semaphore.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../base/errors.js';
 import type { Log } from '../base/log.js';
+import type { TaskStatus } from '../base/tasks/task.js';
 import { toMs } from '../namespace/api/locks.js';
 import type { Pool } from '../pool/pool.js';
 import type { SourceAccess } from './access.js';
@@ -39,6 +40,14 @@ const NOTHING_DONE = {
 
 const STOPPED = 'the daemon has stopped or restarted';
 
+function statusOf(run: Migration): TaskStatus {
+  const isComplete = run.state === 'complete';
+  const state = isRunning(run) ? 'running' : isComplete ? 'idle' : run.state === 'failed' ? 'failing' : 'stopped';
+  const reason = isComplete || isRunning(run) ? undefined : (run.error ?? `the last run has ended as ${run.state}`);
+  const succeededAt = isComplete && !run.dry_run ? Math.floor((run.ended_at ?? 0) / 1000) : undefined;
+  return { name: `migration/${run.bucket}`, what: 'a migration', state, succeededAt, reason };
+}
+
 export class MigrationService {
   readonly #options: MigrationOptions;
   /** The last run of each bucket. */
@@ -50,6 +59,7 @@ export class MigrationService {
 
   constructor(options: MigrationOptions) {
     this.#options = options;
+    options.pool.namespace.tasks.include(async () => this.reports().map(statusOf));
   }
 
   /** Allows runs again after `stop`. */

@@ -14,12 +14,13 @@ import { ControlServer } from '../admin/socket/control-server.js';
 import { stayReachable } from '../admin/socket/reachable.js';
 import { must } from '../base/assert.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import { Repeater, repeatEvery } from '../base/async/repeat-every.js';
+import { repeatEvery } from '../base/async/repeat-every.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { packageVersion } from '../base/package-root.js';
+import { Task } from '../base/tasks/task.js';
 import type { KeyValueStore } from '../cluster/api/key-value.js';
 import { partitionName } from '../cluster/api/partition-name.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
@@ -100,7 +101,7 @@ export class ClusterNode {
   readonly #controlClosers: Closing[] = [];
   readonly #roles: PartitionRole[] = [];
   #parts: Parts | undefined;
-  #growth: Repeater | undefined;
+  #growth: Task | undefined;
   #stopping = false;
   #beginClosing: () => void = () => undefined;
 
@@ -277,7 +278,10 @@ export class ClusterNode {
     const opening = round();
     this.#closers.push(() => opening.catch(ignoreFailure).then(() => this.#growth?.stop()));
     await opening;
-    this.#growth = new Repeater({ clock: systemClock, log, what: 'opening a new partition', intervalMs: MEMBER_CHECK_MS, round });
+    this.#growth = new Task(
+      { name: 'growth', what: 'opening a new partition', effect: 'writes', everyMs: MEMBER_CHECK_MS, step: round },
+      { clock: systemClock, log },
+    );
     this.#growth.start();
   }
 

@@ -82,13 +82,13 @@ interface Named {
 }
 
 /** Returns the directories of a tree, parents first. It returns none unless the tree has nothing else, and one transaction may remove it. */
-async function emptyTree(change: MetadataTransaction, top: Named, now: Time): Promise<Named[]> {
+async function emptyTree(change: MetadataTransaction, top: Named): Promise<Named[]> {
   const found = [top];
   for (const { ino } of found) {
     const row = await change.inode(ino);
     if (row === undefined || !isDirectory(row.mode) || found.length + row.size > EMPTY_DIRECTORIES_MAX) return [];
     // A quota is the operator's setting, and would be lost with its directory.
-    if ((ino !== top.ino && row.quota === ino) || !(await mayRemoveDirectory(change, row, now))) return [];
+    if ((ino !== top.ino && row.quota === ino) || !(await mayRemoveDirectory(change, row))) return [];
     const entries = row.size === 0 ? [] : await change.scan(direntRange(ino, row.size));
     if (entries.length !== row.size) return [];
     for (const { key, value } of entries) {
@@ -303,7 +303,7 @@ export class BucketStore implements Buckets {
   /** The directory stays if the mount has renamed or locked it, or has left more than empty directories in it. */
   async #removeDirectory(change: MetadataTransaction, { name, directory: ino }: Bucket, now: Time): Promise<void> {
     if ((await change.dirent(ROOT_INO, name))?.ino !== ino) return;
-    for (const each of (await emptyTree(change, { name, ino }, now)).reverse())
+    for (const each of (await emptyTree(change, { name, ino })).reverse())
       await this.#options.tree.removeDirectory(change, await directory(change, each.ino), each.name, now);
   }
 }

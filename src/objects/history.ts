@@ -21,7 +21,7 @@ import {
   versionRange,
   type VersionRow,
 } from '../index/schema/version-rows.js';
-import { checkRemovable, toMs } from '../namespace/api/locks.js';
+import { checkRemovable } from '../namespace/api/locks.js';
 import { S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket, VersionId } from '../namespace/api/object-store.js';
@@ -183,7 +183,7 @@ export class History {
 
   /** Removes the link of a version permanently. @throws LockError */
   async destroy({ change, now }: KeyChange, row: InodeRow, bypassGovernance: boolean): Promise<void> {
-    checkRemovable(withBindingRetention(row), toMs(now), bypassGovernance);
+    checkRemovable(withBindingRetention(row), change.clockWatch.trustedMs, bypassGovernance);
     if (bypassGovernance) allowDespiteLock(change, row.ino, 'governance');
     await this.directories.dropLink(change, row, now);
   }

@@ -3,10 +3,11 @@
  * program that copies a bucket through the mount may create the entries in any order. Each move is one transaction, and a key works in
  * either place. The removals are noted only in memory, so all escaped keys are tried after a start.
  */
-import type { Background } from '../base/async/background.js';
-import type { Cancel, Clock } from '../base/async/clock.js';
+import type { Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, type ErrnoName } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
+import type { Supervisor } from '../base/tasks/supervisor.js';
+import type { Task } from '../base/tasks/task.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
 import { FREED_NAMES_MAX, KEY_MOVE_DELAY_MS } from './limits.js';
@@ -26,7 +27,7 @@ interface KeyMoverOptions {
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
   readonly clock: Clock;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
 }
 
@@ -34,13 +35,12 @@ export class KeyMover {
   readonly #options: KeyMoverOptions;
   readonly #freed = new Map<string, { readonly parent: Ino; readonly name: string }>();
   #triesAll = false;
-  #cancelDelay: Cancel | undefined;
-  /** The latest round, which may still wait for the one before it. */
-  #round = Promise.resolve();
-  #isRoundWaiting = false;
+  readonly #task: Task;
 
   constructor(options: KeyMoverOptions) {
     this.#options = options;
+    const what = `moving keys out of ${ESCAPED_KEYS_DIRECTORY}`;
+    this.#task = options.tasks.add({ name: 'escaped-keys', what, effect: 'writes', step: () => this.#step() });
   }
 
   /** @param isTakeover the kernel may have cached names, and cannot be notified yet, so the first round waits for a removal */
@@ -50,46 +50,30 @@ export class KeyMover {
       if (metadataStore.buckets.size === 0) return;
       if (this.#freed.size < FREED_NAMES_MAX) this.#freed.set(direntName(parent, name), { parent, name });
       else this.#triesAll = true;
-      this.#delayRound();
+      this.#task.wake(KEY_MOVE_DELAY_MS);
     };
     this.#triesAll = metadataStore.buckets.size > 0;
-    if (this.#triesAll && !isTakeover) this.#beginRound();
-  }
-
-  close(): void {
-    this.#cancelDelay?.();
+    if (this.#triesAll && !isTakeover) this.#task.run();
   }
 
   /** Lets a deletion through S3 wait for the moves that it allows, unless they are many. */
   async afterDeletion(bucket: Bucket): Promise<void> {
-    if (this.#freed.size === 0 && !this.#isRoundWaiting) return;
+    if (this.#freed.size === 0 && !this.#triesAll) return;
     if (!(await this.#hasEscapedKeys(bucket))) return;
-    this.#beginRound();
+    this.#task.run();
     await new Promise<void>((resolve) => {
       const cancel = this.#options.clock.after(KEY_MOVE_DELAY_MS, resolve);
-      void this.#round.finally(cancel).then(resolve);
+      void this.#task.settled().catch(ignoreFailure).finally(cancel).then(resolve);
     });
   }
 
-  #beginRound(): void {
-    this.#cancelDelay?.();
-    this.#cancelDelay = undefined;
-    if (this.#isRoundWaiting || this.#options.stopped()) return;
-    this.#isRoundWaiting = true;
-    const round = this.#round
-      .then(() => this.#runRound())
-      .catch((thrown: unknown) => {
-        this.#triesAll = true;
-        // The mount cannot take notifications now.
-        if (!['EBUSY', 'EAGAIN'].includes(asOperatingError(thrown).code)) throw thrown;
-        this.#delayRound();
-      });
-    this.#options.background.run(`moving keys out of ${ESCAPED_KEYS_DIRECTORY}`, round);
-    this.#round = round.catch(ignoreFailure);
-  }
-
-  #delayRound(): void {
-    this.#cancelDelay ??= this.#options.clock.after(KEY_MOVE_DELAY_MS, () => this.#beginRound());
+  #step(): Promise<void> {
+    return this.#runRound().catch((thrown: unknown) => {
+      this.#triesAll = true;
+      // The mount cannot take notifications now.
+      if (!['EBUSY', 'EAGAIN'].includes(asOperatingError(thrown).code)) throw thrown;
+      this.#task.wake(KEY_MOVE_DELAY_MS);
+    });
   }
 
   async #hasEscapedKeys({ directory }: Bucket): Promise<boolean> {
@@ -106,7 +90,7 @@ export class KeyMover {
     const { metadataStore, clock, stopped } = this.#options;
     const [freed, triesAll] = [[...this.#freed.values()], this.#triesAll];
     this.#freed.clear();
-    this.#triesAll = this.#isRoundWaiting = false;
+    this.#triesAll = false;
     const buckets = new Map<Ino, Bucket>();
     for (const [at, bucket] of [...metadataStore.buckets.values()].entries()) {
       if (await this.#hasEscapedKeys(bucket)) buckets.set(bucket.directory, bucket);

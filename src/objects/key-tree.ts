@@ -17,7 +17,7 @@ import {
 } from '../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../index/schema/object-rows.js';
 import { versionRange, type VersionRow } from '../index/schema/version-rows.js';
-import { hasLock, toMs, withLock, type LockChange, protectionOf } from '../namespace/api/locks.js';
+import { hasLock, withLock, type LockChange, protectionOf } from '../namespace/api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import {
@@ -142,7 +142,7 @@ export class KeyTree {
   async put(at: KeyChange, content: () => Promise<InodeRow>, isEmpty: boolean, options: PutOptions, upload = 0): Promise<InodeRow> {
     const { change, bucket, now } = at;
     change.skipVersioning();
-    const lock = lockOfPut(bucket, options.lock, now);
+    const lock = lockOfPut(bucket, options.lock, change.clockWatch.retentionStartMs(now));
     const owner = ownerIn(bucket, options.owner);
     // A lock on a directory would also affect the other objects in it.
     const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, options.precondition);
@@ -177,7 +177,7 @@ export class KeyTree {
       { ...copy, btime: at.now },
       { flags: copy.flags & (INODE_HAS_XATTRS | INODE_CLASS_MASK), lockedUntilMs: 0, ctime: at.now },
     );
-    const row = withSoftRetention(unlocked, at.bucket, at.now);
+    const row = withSoftRetention(unlocked, at.bucket, at.change.clockWatch.retentionStartMs(at.now));
     const isOrdinary = await hadOrdinaryPath(at, copy);
     const target = await this.#vacate(at, canBeDirectory(row));
     const restored = await this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }), isOrdinary);
@@ -269,8 +269,8 @@ export class KeyTree {
    * Returns `row` itself if the version has no permission that `limit` lacks, or if it is locked. A stolen key could otherwise change a
    * locked file by storing a newer version and deleting it again (I12).
    */
-  async #limited({ change, now }: KeyChange, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
-    if (limit === undefined || protectionOf(row, toMs(now)) !== undefined) return row;
+  async #limited({ change }: KeyChange, row: InodeRow, limit: InodeRow | undefined): Promise<InodeRow> {
+    if (limit === undefined || protectionOf(row, change.clockWatch.trustedMs) !== undefined) return row;
     const made = await restoreAccess(change, change, { source: row, row }, { present: [limit], isExposed: false, keepsS3Acl: true });
     this.xattrs.changedBy(change, row.ino);
     return made.reductions.length === 0 ? row : made.row;
@@ -282,7 +282,7 @@ export class KeyTree {
     change.skipVersioning();
     change.reports?.only({ ...at, name: 'ObjectRetention:Put', version: row.version, row, cause });
     if (!isDirectory(row.mode)) changeLock(change, row, lock, now);
-    else if (withLock(row, lock, toMs(now)) !== row) {
+    else if (withLock(row, lock, change.clockWatch.trustedMs) !== row) {
       // The object moves to a file; see `put`.
       const found = must(await findAtPath(change, bucket.directory, key), 'only a current version is a directory');
       const file = await fileOfDirectory(change, change, row);
@@ -434,7 +434,7 @@ export class KeyTree {
       const empty = await directory(change, ino);
       // A quota is the operator's setting, and would be lost with its directory.
       if (empty.size > 0 || (empty.flags & INODE_IMPLICIT) === 0 || empty.etag !== '' || empty.quota === ino) return;
-      if (!(await mayRemoveDirectory(change, empty, now))) return;
+      if (!(await mayRemoveDirectory(change, empty))) return;
       await this.removeDirectory(change, empty, must(names[depth], 'each directory has a name'), now);
     }
   }

@@ -220,7 +220,11 @@ export class MountVersions {
 
   /** Every commit takes a new id, so that an id cannot denote other bytes after a crash has undone later commits. */
   async #becomesCurrent(at: KeyChange, row: InodeRow): Promise<void> {
-    at.change.putInode(changedInode(withSoftRetention(row, at.bucket, at.now), { version: await this.#history.nextId(at) }));
+    at.change.putInode(
+      changedInode(withSoftRetention(row, at.bucket, at.change.clockWatch.retentionStartMs(at.now)), {
+        version: await this.#history.nextId(at),
+      }),
+    );
   }
 
   async #renamed(change: MetadataTransaction, now: Time): Promise<void> {
@@ -293,7 +297,7 @@ export class MountVersions {
    */
   #isTemporary(row: InodeRow, from: Place, to: Place, now: Time): boolean {
     // The new name gets today's default retention, which must not replace a stricter one.
-    if (isWeaker(withSoftRetention(row, to.bucket, now), row)) return false;
+    if (isWeaker(withSoftRetention(row, to.bucket, this.#options.metadataStore.clockWatch.retentionStartMs(now)), row)) return false;
     const active = this.#options.activeInodes.get(row.ino);
     if (active?.writesVersion === true && active.openForWriting) return true;
     return this.#newFiles.has(row.ino) && !to.names.join('/').startsWith(from.names.join('/'));

@@ -3,11 +3,10 @@
  * parts' extents with a new inode, and publishes that with one transaction (I3). The same transaction, or an abort, replaces the upload's
  * row by a marker. The parts are then removed in steps, which continue after a crash (I10).
  */
-import type { Background } from '../base/async/background.js';
 import type { Clock, Time } from '../base/async/clock.js';
 import { UseCounts } from '../base/data/use-counts.js';
-import { ignoreFailure } from '../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../base/limits.js';
+import type { Supervisor } from '../base/tasks/supervisor.js';
 import { pages } from '../index/kv/pages.js';
 import { withClass } from '../index/schema/class-rows.js';
 import { changedInode, INODE_HIDDEN, UNCHARGED, type InodeRow } from '../index/schema/inode-row.js';
@@ -51,7 +50,7 @@ export interface MultipartOptions extends DraftOptions {
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
   readonly directories: Directories;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
 }
 
@@ -318,11 +317,9 @@ export class Multipart implements api.MultipartUploads {
     return ids.length > 0;
   }
 
-  /** Waits until the parts are removed, so that their quota is free again. A failure is only logged, because the upload has ended. */
+  /** Waits until the parts are removed, so that their quota is free again. It does not fail, because the upload has ended. */
   async #ended(id: number): Promise<void> {
-    const removed = this.#removeParts(id);
-    this.#options.background.run(`removal of the parts of upload ${id}`, removed);
-    await removed.catch(ignoreFailure);
+    await this.#options.tasks.finish(() => this.#removeParts(id));
   }
 
   async #removeParts(id: number): Promise<void> {

@@ -1,9 +1,9 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
-import type { Background } from '../base/async/background.js';
 import type { Cancel, Clock, Random } from '../base/async/clock.js';
 import { UseCounts } from '../base/data/use-counts.js';
 import { refuse } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
+import type { Supervisor } from '../base/tasks/supervisor.js';
 import { pages } from '../index/kv/pages.js';
 import { decodeBucket, decodeLayoutRow } from '../index/schema/bucket-rows.js';
 import { classOf, withClass } from '../index/schema/class-rows.js';
@@ -50,7 +50,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
     readonly directories: Directories;
     readonly xattrs: Xattrs;
     readonly lockedFiles: LockedFiles;
-    readonly background: Background;
+    readonly tasks: Supervisor;
     readonly outbox: Outbox;
     readonly stopped: () => boolean;
   };
@@ -142,7 +142,6 @@ export class PoolObjects implements api.ObjectStore {
   }
 
   close(): void {
-    this.keyMover.close();
     this.#options.buffers.close();
   }
 

@@ -5,7 +5,7 @@ import { spanOfKey, type KeySpan } from '../base/data/bucket-layout.js';
 import { pages } from '../index/kv/pages.js';
 import { type InodeRow, hasName } from '../index/schema/inode-row.js';
 import { bucketVersionRange, decodeVersion, versionKey, versionRange, type VersionRow } from '../index/schema/version-rows.js';
-import { type LockChange, addsLock, toMs, withLock } from '../namespace/api/locks.js';
+import { type LockChange, addsLock, withLock } from '../namespace/api/locks.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type * as api from '../namespace/api/object-store.js';
@@ -256,7 +256,8 @@ export class VersionStore implements api.Versions {
         if (row === undefined) return false;
         check?.(await readMetadata(change, row));
         mountVersions.shown(row);
-        if (row.ino !== flushed && hasName(row) && addsLock(lock) && lockedFiles.needsFlush(row.ino)) return withLock(row, lock, toMs(now));
+        if (row.ino !== flushed && hasName(row) && addsLock(lock) && lockedFiles.needsFlush(row.ino))
+          return withLock(row, lock, change.clockWatch.trustedMs);
         await tree.lock({ change, now, bucket, key }, row, lock, cause);
         return true;
       });

@@ -1,9 +1,8 @@
 /** The rules for a bucket's versioning state, and for the locks that its new versions get. */
 import { DAY_MS } from '../base/limits.js';
-import type { Time } from '../base/async/clock.js';
 import { refuse } from '../base/errors.js';
 import { changedInode, INODE_COMPLIANCE, INODE_SOFT_RETENTION, type InodeRow } from '../index/schema/inode-row.js';
-import { toMs, type Retention } from '../namespace/api/locks.js';
+import type { Retention } from '../namespace/api/locks.js';
 import { ObjectError, type Bucket, type ObjectLock, type VersioningChange } from '../namespace/api/object-store.js';
 import { DEFAULT_RETENTION_MAX } from '../namespace/limits.js';
 
@@ -36,21 +35,24 @@ export function checkedLock(bucket: Bucket, lock: ObjectLock | undefined): Objec
   return { retention: lock.retention, legalHold: lock.legalHold };
 }
 
-function defaultRetentionFrom({ defaultRetention }: Bucket, now: Time): Retention | undefined {
+function defaultRetentionFrom({ defaultRetention }: Bucket, startMs: number): Retention | undefined {
   if (defaultRetention === undefined) return undefined;
   const { mode, count, unit } = defaultRetention;
-  const start = new Date(toMs(now));
+  const start = new Date(startMs);
   return { mode, untilMs: unit === 'days' ? start.getTime() + count * DAY_MS : start.setUTCFullYear(start.getUTCFullYear() + count) };
 }
 
 /** Returns the lock of a version that is put with `given`, if it has any. @throws ObjectError NoObjectLock */
-export function lockOfPut(bucket: Bucket, given: ObjectLock | undefined, now: Time): ObjectLock | undefined {
-  return checkedLock(bucket, { retention: given?.retention ?? defaultRetentionFrom(bucket, now), legalHold: given?.legalHold === true });
+export function lockOfPut(bucket: Bucket, given: ObjectLock | undefined, startMs: number): ObjectLock | undefined {
+  return checkedLock(bucket, {
+    retention: given?.retention ?? defaultRetentionFrom(bucket, startMs),
+    legalHold: given?.legalHold === true,
+  });
 }
 
 /** Gives a version that the mount has written the bucket's default retention. See INODE_SOFT_RETENTION. */
-export function withSoftRetention(row: InodeRow, bucket: Bucket, now: Time): InodeRow {
-  const retention = defaultRetentionFrom(bucket, now);
+export function withSoftRetention(row: InodeRow, bucket: Bucket, startMs: number): InodeRow {
+  const retention = defaultRetentionFrom(bucket, startMs);
   if (retention === undefined) return row;
   const flags = (row.flags & ~INODE_COMPLIANCE) | INODE_SOFT_RETENTION | (retention.mode === 'compliance' ? INODE_COMPLIANCE : 0);
   return changedInode(row, { flags, lockedUntilMs: retention.untilMs });

@@ -24,7 +24,6 @@ import { followStoreTimeout } from '../disk/s3/connect.js';
 import { TrafficMeter } from '../disk/traffic-meter.js';
 import { blobsThatNeed, namesDisk } from '../durability/survey/disk-use.js';
 import { MetadataAudit } from '../durability/metadata/metadata-audit.js';
-import { undecidedEpoch } from '../durability/space/older-index.js';
 import { isRestoring } from '../durability/recover/restore.js';
 import { recordEndangered } from '../durability/survey/survey.js';
 import type { IndexStore } from '../index/api/index-store.js';
@@ -165,7 +164,6 @@ class PoolOpener {
     }
     const settingsStore = await PoolSettings.open({ index, definition, log, firstSettings, caches, changeDefinition });
     const settings = settingsStore.effective;
-    const undecided = (await undecidedEpoch(index)) > 0;
     const lastStop = await takeCleanStop(index, readOnly);
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);
     await offlineDisks.recover((disk) => diskSet.disk(disk) !== undefined);
@@ -189,6 +187,7 @@ class PoolOpener {
     this.#closing.push(() => markCleanStop(wiring.services, index, lastStop, log));
     this.#closing.push(() => namespace.close());
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
+    namespace.tasks.include(async () => jobs.statuses());
     contents.follow(namespace.metadataStore.locations, jobs);
     const cipher = cipherFor('export', environment);
     const backups = new BackupJobs({ index, diskSet, clock, log, settings: inForce, kept: namespace.kept, cipher });
@@ -200,17 +199,16 @@ class PoolOpener {
     for (const kind of [check.kind, ...backups.kinds]) jobs.register(kind);
     this.#closing.push(() => sealing?.close());
     if (!unwritable) {
-      sealing?.start();
+      const tasks = namespace.tasks.group(common);
+      sealing?.start(tasks);
       const { external } = quorum;
       external?.allowIncrements(() => features.require(['incremental-checkpoints']));
       const services = new Services({ ...common, namespace, jobs, metadata, backups, external, strandedPossible: lastStop !== 'clean' });
       wiring.services = services;
       this.#closing.push(() => services.stop());
       services.start();
-      this.#closing.push(() => {
-        backups.stop();
-      });
-      backups.start(jobs);
+      this.#closing.push(() => tasks.stop());
+      backups.start(jobs, tasks);
     }
     // The jobs stop before the services and the namespace do.
     this.#closing.push(() => jobs.stop());
@@ -220,7 +218,7 @@ class PoolOpener {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages, keySlots, sealing, undecided }, this.#closing);
+    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages, keySlots, sealing }, this.#closing);
     return wiring.pool;
   }
 
@@ -243,6 +241,7 @@ class PoolOpener {
       random,
       log,
       makeWitness,
+      tasks: namespace.tasks.group({ clock, log }),
       classes: namespace.classes,
       index,
       sharedDevices: async () => environment.sharedDevices?.(diskSet) ?? [],

@@ -54,8 +54,6 @@ export class Pool {
   readonly settingsStore: PoolSettings;
   /** Set if a row that every change depends on is damaged. The pool is then read-only until a check repairs the row. */
   readonly damage: string | undefined;
-  /** The index was restored, and the operator has not accepted it yet. Nothing may expire (I14). */
-  readonly undecided: boolean;
   readonly #closing: readonly Closing[];
 
   constructor(parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' | 'readOnlyReason'>, closing: readonly Closing[]) {
@@ -77,7 +75,6 @@ export class Pool {
     this.settings = parts.settings;
     this.settingsStore = parts.settingsStore;
     this.damage = parts.damage;
-    this.undecided = parts.undecided;
     this.#closing = closing;
   }
 

@@ -4,9 +4,12 @@
  * Events that have failed are repeated one at a time, with growing pauses. The others do not wait for them, because the target may refuse
  * only those. The window bounds the first attempts that a dead target gets.
  */
-import type { Cancel, Clock } from '../base/async/clock.js';
-import { asOperatingError } from '../base/errors.js';
+import type { Clock } from '../base/async/clock.js';
+import { asOperatingError, ignoreFailure } from '../base/errors.js';
 import type { Log } from '../base/log.js';
+import { backoffMs } from '../base/tasks/backoff.js';
+import type { Supervisor } from '../base/tasks/supervisor.js';
+import type { Task } from '../base/tasks/task.js';
 import type { IndexStore } from '../index/api/index-store.js';
 import type { EventRow } from '../namespace/api/outbox.js';
 import type { TargetQueues } from '../objects/outbox/target-queues.js';
@@ -24,11 +27,13 @@ import type { Sender } from './sender.js';
 
 /** One step reads this many rows, which take about a millisecond. */
 const READ_ROWS = 512;
+const RETRY = { firstMs: RETRY_MS, maxMs: RETRY_MS_MAX };
 
 export interface DeliveryOptions {
   readonly name: string;
   readonly queues: TargetQueues;
   readonly index: Pick<IndexStore, 'durable' | 'durablePosition' | 'headPosition'>;
+  readonly tasks: Supervisor;
   readonly clock: Clock;
   readonly log: Log;
   /** The most calls of `Sender.send` in progress. */
@@ -56,7 +61,7 @@ export class Delivery {
   /** It is set from a failure until a repetition succeeds. */
   failure: { readonly since: number; readonly message: string } | undefined;
   readonly #options: DeliveryOptions;
-  readonly #ended: Promise<void>;
+  readonly #task: Task;
   readonly #window: Entry[] = [];
   readonly #ready: Entry[] = [];
   /** The events that have failed in a request of their own. */
@@ -67,75 +72,54 @@ export class Delivery {
   /** The number of the first row that is not in the window yet. */
   #unread = 0;
   #trimmedMs = -Infinity;
-  #retry = { pauseMs: 0, atMs: 0 };
+  #retry = { failures: 0, atMs: 0 };
   /** The repetitions in progress, and those that may still begin before the next pause. */
   #repeating = 0;
   #roundLeft = 0;
-  #hasStepFailed = false;
-  #isStopped = false;
-  #isIdle = false;
-  #endPause: Cancel | undefined;
 
   constructor(options: DeliveryOptions) {
     this.#options = options;
-    this.#ended = this.#run();
+    this.#task = options.tasks.add({
+      name: `target/${options.name}`,
+      what: `the delivery to the target "${options.name}"`,
+      effect: 'sends',
+      retry: RETRY,
+      step: () =>
+        this.#step().catch((thrown: unknown) => {
+          this.#failed(thrown);
+          throw thrown;
+        }),
+      obstacle: () => this.failure?.message,
+    });
+    this.wake();
   }
 
   /** Tells the delivery that its queue has changed. */
   wake(): void {
-    if (this.#isIdle) this.#endPause?.();
+    const waitMs = this.#retry.atMs - this.#options.clock.monotonicMs();
+    this.#task.wake(waitMs > 0 ? Math.min(waitMs, TRIM_MS) : TICK_MS);
   }
 
-  /** Abandons the requests in progress, and records what has arrived. */
+  /** Abandons the requests in progress, and records what has arrived. What cannot be recorded is sent again. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#endPause?.();
-    this.#sender?.close();
-    await this.#ended;
-  }
-
-  async #run(): Promise<void> {
-    const { clock, queues, name } = this.#options;
-    for (;;) {
-      const waitMs = this.#retry.atMs - clock.monotonicMs();
-      await this.#pause(waitMs > 0 ? Math.min(waitMs, TRIM_MS) : TICK_MS);
-      if (this.#isStopped) break;
-      await this.#step().catch((error: unknown) => {
-        this.#hasStepFailed = true;
-        this.#failed(error);
-      });
-      const queue = queues.get(name);
-      this.#isIdle = queue === undefined || (queue.first === queue.next && queue.target.scan === undefined);
-      if (this.#isIdle) await this.#pause(undefined);
-      this.#isIdle = false;
-    }
+    await this.#task.stop();
     this.#sender?.close();
     await Promise.all(this.#sending);
-    await this.#trim().catch((error: unknown) => this.#failed(error));
-  }
-
-  #pause(delayMs: number | undefined): Promise<void> {
-    return new Promise((resolve) => {
-      if (this.#isStopped) return resolve();
-      const cancel = delayMs === undefined ? undefined : this.#options.clock.after(delayMs, resolve);
-      this.#endPause = () => {
-        cancel?.();
-        resolve();
-      };
-    });
+    await this.#trim().catch(ignoreFailure);
+    this.#options.tasks.remove(this.#task);
   }
 
   async #step(): Promise<void> {
     const { clock, queues, name, connect, scan } = this.#options;
-    const mayTry = !this.#hasStepFailed || clock.monotonicMs() >= this.#retry.atMs;
-    if (mayTry && queues.get(name)?.target.scan !== undefined) await scan();
-    if (mayTry) await this.#load();
-    if (mayTry && this.#ready.length > 0) this.#sender ??= await connect();
+    if (queues.get(name)?.target.scan !== undefined) await scan();
+    await this.#load();
+    if (this.#ready.length > 0) this.#sender ??= await connect();
     this.#send();
     const isUrgent = this.#window.length > WINDOW_EVENTS / 2 || this.#lastOfKey.size === 0;
     if (isUrgent || clock.monotonicMs() - this.#trimmedMs >= TRIM_MS) await this.#trim();
-    if (mayTry) this.#hasStepFailed = false;
-    if (mayTry && this.#lastOfKey.size === 0) this.#recovered();
+    if (this.#lastOfKey.size === 0) this.#recovered();
+    const queue = queues.get(name);
+    if (queue !== undefined && (queue.first !== queue.next || queue.target.scan !== undefined)) this.wake();
   }
 
   async #load(): Promise<void> {
@@ -146,8 +130,8 @@ export class Delivery {
     if (this.#unread >= next || this.#window.length >= WINDOW_EVENTS) return;
     // An event that a power cut could undo must not leave the pool.
     for (const untilMs = clock.monotonicMs() + DURABLE_WAIT_MS; index.durablePosition < position && clock.monotonicMs() < untilMs;)
-      if (this.#isStopped) return;
-      else await this.#pause(TICK_MS);
+      if (this.#task.stopped) return;
+      else await clock.sleep(TICK_MS);
     await index.durable(position);
     while (this.#unread < next && this.#window.length < WINDOW_EVENTS) {
       const rows = (await queues.read(name, this.#unread, READ_ROWS)).filter(({ number }) => number < next);
@@ -169,8 +153,8 @@ export class Delivery {
   }
 
   #nextRepetition(): Entry | undefined {
-    const { pauseMs, atMs } = this.#retry;
-    if (pauseMs > 0) {
+    const { failures, atMs } = this.#retry;
+    if (failures > 0) {
       if (this.#repeating > 0) return undefined;
       if (this.#options.clock.monotonicMs() >= atMs) this.#roundLeft = Math.ceil(this.#refused.length / RETRY_ROUNDS);
       if (this.#roundLeft === 0) return undefined;
@@ -186,7 +170,7 @@ export class Delivery {
 
   #send(): void {
     const sender = this.#sender;
-    if (sender === undefined || this.#isStopped) return;
+    if (sender === undefined || this.#task.stopped) return;
     while (this.#sending.size < this.#options.parallel) {
       const repeated = this.#nextRepetition();
       const entries = repeated === undefined ? this.#nextBatch(sender.batch) : [repeated];
@@ -226,19 +210,19 @@ export class Delivery {
     const { log, name } = this.#options;
     if (this.failure === undefined) return;
     log('info', 'a target takes changes again', { id: name });
-    [this.failure, this.#retry, this.#roundLeft] = [undefined, { pauseMs: 0, atMs: 0 }, 0];
+    [this.failure, this.#retry, this.#roundLeft] = [undefined, { failures: 0, atMs: 0 }, 0];
   }
 
   #failed(thrown: unknown): void {
     const { clock, log, name } = this.#options;
     const { code, message } = asOperatingError(thrown);
-    if (this.#isStopped) return;
+    if (this.#task.stopped) return;
     if (this.failure === undefined) log('warn', `the delivery to a target has failed: ${message}`, { id: name, code });
     this.failure = { since: this.failure?.since ?? clock.now().seconds, message: message.slice(0, MESSAGE_CHARACTERS_MAX) };
     // The requests that were in progress together count as one failure.
     if (clock.monotonicMs() < this.#retry.atMs) return;
-    const pauseMs = Math.min(RETRY_MS_MAX, Math.max(RETRY_MS, 2 * this.#retry.pauseMs));
-    this.#retry = { pauseMs, atMs: clock.monotonicMs() + pauseMs };
+    const failures = this.#retry.failures + 1;
+    this.#retry = { failures, atMs: clock.monotonicMs() + backoffMs(RETRY, failures) };
   }
 
   async #trim(): Promise<void> {

@@ -18,7 +18,7 @@ import type { Sender } from './sender.js';
 import type { TargetReport } from './target-report.js';
 
 export interface TargetServiceOptions {
-  readonly pool: Pick<Pool, 'namespace' | 'index' | 'secrets'> & Partial<Pick<Pool, 'undecided'>>;
+  readonly pool: Pick<Pool, 'namespace' | 'index' | 'secrets'>;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -27,9 +27,6 @@ export interface TargetServiceOptions {
   /** The simulation replaces the network with this. */
   readonly connect?: (target: TargetRow) => Promise<Sender>;
 }
-
-/** An index that may be older than the data must not overwrite newer copies (I14). */
-const UNDECIDED = 'nothing is sent until the recovery is accepted with "ostraka recover --discard-unknown"';
 
 export class TargetService {
   readonly #options: TargetServiceOptions;
@@ -156,12 +153,13 @@ export class TargetService {
   /** It reads only the index, and never contacts a target. */
   async reports(): Promise<TargetReport[]> {
     const { pool, clock } = this.#options;
+    const refusal = pool.namespace.gate.refusal('sends');
     const reports: TargetReport[] = [];
     for (const target of pool.namespace.outbox.targets()) {
       const { name, kind, address, buckets, dropped, failed } = target;
       const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
       const [oldest] = (await this.#queues.read(name, first, 1).catch(ignoreFailure)) ?? [];
-      const held = pool.undecided === true && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: UNDECIDED } : null;
+      const held = refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
       reports.push({
         ...{ name, arn: arnOf(name), kind, address, buckets, used_by: this.#usersOf(name), backlog: next - first },
         backlog_max: target.backlogMax,
@@ -205,6 +203,7 @@ export class TargetService {
     if (!this.#isRunning || target === undefined || this.#deliveries.has(name)) return;
     const delivery = new Delivery({
       ...{ name, queues, clock, log, index: pool.index, parallel: PARALLEL[target.kind] },
+      tasks: pool.namespace.tasks.group({ clock, log }),
       connect: () => this.#connect(target),
       scan: () => scanStep(pool.namespace.objects, queues, name),
       onDelivered: (events) => this.#delivered.set(name, (this.#delivered.get(name) ?? 0) + events),

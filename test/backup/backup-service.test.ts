@@ -5,6 +5,7 @@ import { KiB, MiB } from '../../src/base/limits.js';
 import { formatKeep, parseKeep } from '../../src/backup/retention.js';
 import { sentBases } from '../../src/backup/sent-bases.js';
 import { send } from '../../src/backup/streams.js';
+import { Supervisor } from '../../src/base/tasks/supervisor.js';
 import { SnapshotScheduler } from '../../src/pool/jobs/snapshot-scheduler.js';
 import { BytePipe } from '../../src/backup/transfer/byte-pipe.js';
 import { ROOT, root } from '../namespace/fixture.js';
@@ -86,9 +87,10 @@ t.test('--limit paces a run', async (t) => {
 t.test('the snapshot schedule deletes neither the base of a backup nor that of a stream', async (t) => {
   const { world, nas } = await pair(t);
   const { index, namespace } = nas.pool;
-  const parts = { index, store: namespace.snapshots, keepsAll: false, bases: () => sentBases(index) };
-  const scheduler = new SnapshotScheduler({ ...parts, clock: world.clock, log: () => undefined });
-  scheduler.start();
+  const parts = { index, store: namespace.snapshots, bases: () => sentBases(index) };
+  const context = { clock: world.clock, log: () => undefined };
+  const scheduler = new SnapshotScheduler({ ...parts, ...context, tasks: new Supervisor(context), gate: { refusal: () => undefined } });
+  scheduler.task.start(0);
   await scheduler.change({ hourly: 1 });
   const sendNewest = (): Promise<unknown> => {
     const sending = { snapshot: must(namespace.snapshots.all().at(-1), 'one'), since: undefined, path: [], accounts: false };

@@ -72,7 +72,8 @@ export class Machine extends BackupService {
     undecided: boolean,
   ) {
     const diskSet = { membership: { poolId: parse(uuid, String(number).padStart(32, '0')) } };
-    const parts = { ...pool, diskSet, undecided, readOnlyReason: undefined, secrets: UNSEALED };
+    pool.namespace.gate.undecided = undecided;
+    const parts = { ...pool, diskSet, readOnlyReason: undefined, secrets: UNSEALED };
     super({ pool: parts, clock: world.clock, random: seededRandom(number), log: () => undefined });
   }
 

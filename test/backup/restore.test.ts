@@ -234,7 +234,7 @@ t.test('lifecycle rules that come back wait for the operator', async (t) => {
   const { clock, log } = vault.site;
   const service = new LifecycleService({
     store: vault.pool.namespace.objects,
-    activity: { lastMs: 0, inFlight: 0 },
+    namespace: vault.pool.namespace,
     clock,
     log,
     uploadExpiryDays: () => 0,

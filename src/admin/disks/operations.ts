@@ -114,7 +114,7 @@ export const diskOperations = [
       const [{ pool }, members] = [host, await prepare(host)];
       const found = memberNamed(pool, request.disk);
       // A drain moves only the data that the index knows (I14).
-      if (pool.undecided && !request.force && found.role === 'data' && pool.diskSet.disk(found.number) !== undefined)
+      if (pool.namespace.gate.undecided && !request.force && found.role === 'data' && pool.diskSet.disk(found.number) !== undefined)
         throw new OperatingError('EBUSY', `disk ${found.number} may hold data that only the index from before the recovery knew`, {
           hint: 'Accept the recovery with "ostraka recover --discard-unknown" first, or add --force.',
         });

@@ -1,4 +1,4 @@
-/** The operations on long jobs such as scrub, heal and check. */
+/** The operations on background tasks, and on long jobs such as scrub, heal and check. */
 import * as v from 'valibot';
 import { count, decimal, flag, text, about, texts, integer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
@@ -41,7 +41,41 @@ async function dedupOptions(pool: Pool, { path, ...options }: JobOptions = {}): 
   return name === undefined ? options : { ...options, directory: ino };
 }
 
+const taskSchema = v.object({
+  ...{ name: text, description: text, state: v.picklist(['idle', 'running', 'failing', 'held', 'stopped']) },
+  last_success_at: about('Seconds since 1970.', v.nullable(count)),
+  reason: about('Why the task fails or is held.', v.nullable(text)),
+});
+
 export const jobOperations = [
+  operation({
+    name: 'task-list',
+    summary: 'List the background tasks',
+    access: 'console',
+    changes: false,
+    request: {},
+    answer: v.object({ items: v.array(taskSchema) }),
+    run: async ({ pool }) => ({
+      items: (await pool.namespace.tasks.statuses()).map(({ name, what, state, succeededAt = null, reason = null }) => {
+        return { name, description: what, state, last_success_at: succeededAt, reason };
+      }),
+    }),
+  }),
+  operation({
+    name: 'clock-trust',
+    summary: 'Accept the date that the clock shows',
+    access: 'named',
+    changes: true,
+    request: {},
+    answer: v.object({ now: about('Seconds since 1970.', count) }),
+    audit: { fields: [], answer: ['now'] },
+    async run({ pool: { namespace, index }, clock }) {
+      namespace.objects.checkWritable();
+      await namespace.metadataStore.clockWatch.trust();
+      await index.durable();
+      return { now: clock.now().seconds };
+    },
+  }),
   operation({
     name: 'job',
     summary: 'Control or report a long job',

@@ -1,10 +1,9 @@
 /** The operations on the locks of files and trees. */
 import * as v from 'valibot';
-import { systemClock } from '../../base/async/clock.js';
 import { flag, about, text, type Infer, integer, count } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { NO_DIRECTORY, NO_END } from '../../index/schema/lock-rows.js';
-import { lockOf, protectionOf, toMs } from '../../namespace/api/locks.js';
+import { lockOf, protectionOf } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { lockedBelowUntilMs } from '../../namespace/transactions/locked-entries.js';
 import type { Pool } from '../../pool/pool.js';
@@ -36,17 +35,17 @@ async function report({ namespace }: Pool, ino: number): Promise<LockReport> {
   if (row === undefined) throw new OperatingError('ENOENT', 'the file was removed, or is one of those in .ostraka, which have no locks');
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
   return {
-    locked: protectionOf(row, toMs(systemClock.now())) !== undefined,
+    locked: protectionOf(row, namespace.metadataStore.clockWatch.trustedMs) !== undefined,
     retention: retention === undefined ? null : { mode: retention.mode, until: new Date(retention.untilMs).toISOString() },
     legal_hold: legalHold,
     immutable,
     append_only: appendOnly,
-    ...locksBelow(isDirectory(row.mode) ? await namespace.locker.lockedBelowUntilMs(ino) : 0),
+    ...locksBelow(namespace, isDirectory(row.mode) ? await namespace.locker.lockedBelowUntilMs(ino) : 0),
   };
 }
 
-function locksBelow(untilMs: number): LocksBelow {
-  const holds = untilMs > toMs(systemClock.now());
+function locksBelow({ metadataStore }: Pool['namespace'], untilMs: number): LocksBelow {
+  const holds = untilMs > metadataStore.clockWatch.trustedMs;
   return { holds_locks: holds, holds_locks_until: holds && untilMs !== NO_END ? new Date(untilMs).toISOString() : null };
 }
 
@@ -122,6 +121,6 @@ export const lockOperations = [
     changes: false,
     request: {},
     answer: locksBelowSchema,
-    run: async ({ pool }) => locksBelow(await lockedBelowUntilMs(pool.index, NO_DIRECTORY)),
+    run: async ({ pool }) => locksBelow(pool.namespace, await lockedBelowUntilMs(pool.index, NO_DIRECTORY)),
   }),
 ];

@@ -53,7 +53,7 @@ export const snapshotOperations = [
     request: { name: about('The default is the time.', v.optional(text)) },
     answer: snapshotReportSchema,
     audit: { fields: ['name'], answer: ['name'] },
-    run: async (host, { name }) => snapshotReport(await create(host, name), host.clock.now().seconds),
+    run: async (host, { name }) => snapshotReport(await create(host, name), host.pool),
   }),
   operation({
     name: 'snapshot-list',
@@ -143,7 +143,7 @@ export const snapshotOperations = [
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },
     run: async (host, { name, until }) =>
-      snapshotReport(await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until), host.clock.now().seconds),
+      snapshotReport(await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until), host.pool),
   }),
   operation({
     name: 'snapshot-schedule',
@@ -155,7 +155,7 @@ export const snapshotOperations = [
     audit: { fields: ['counts'] },
     async run({ scheduler }, { counts }) {
       if (counts !== undefined) await scheduler.change(counts);
-      return { schedule: await scheduler.schedule(), failure: scheduler.failure?.message ?? null };
+      return { schedule: await scheduler.schedule(), failure: scheduler.task.failure?.message ?? null };
     },
   }),
 ];

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { text, count, about, flag, type Infer, texts } from '../../base/data/schemas.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { Pool } from '../../pool/pool.js';
 import { RESTORE_DEPTH_MAX } from '../limits.js';
 
 export const snapshotReportSchema = v.object({
@@ -18,7 +19,8 @@ export const listedSnapshotSchema = v.object({
 });
 export type ListedSnapshot = Infer<typeof listedSnapshotSchema>;
 
-export function snapshotReport({ name, created, heldUntilSeconds, scheduled }: Snapshot, nowSeconds: number): SnapshotReport {
+export function snapshotReport({ name, created, heldUntilSeconds, scheduled }: Snapshot, { namespace }: Pool): SnapshotReport {
+  const nowSeconds = namespace.metadataStore.clockWatch.trustedMs / 1000;
   return { name, created_at: created.seconds, held_until: heldUntilSeconds > nowSeconds ? heldUntilSeconds : null, scheduled };
 }
 

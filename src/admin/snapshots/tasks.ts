@@ -50,7 +50,7 @@ export function listTask({ pool, clock }: Host, sizes: boolean): PagedTask<Liste
     for (const snapshot of all) {
       // Damage must not hide the names, which are needed to restore and delete.
       const freed = sizes ? await store.freedBytes(snapshot).catch(orElse(null)) : null;
-      if (store.get(snapshot.name)?.id === snapshot.id) task.add({ ...snapshotReport(snapshot, clock.now().seconds), freed_bytes: freed });
+      if (store.get(snapshot.name)?.id === snapshot.id) task.add({ ...snapshotReport(snapshot, pool), freed_bytes: freed });
       await task.pace();
     }
   });
@@ -94,7 +94,7 @@ export function restoreTask(
 export function deleteTask(host: Host, name: string): PagedTask<never, DeletionState> {
   const { pool, clock, log } = host;
   const [store, snapshot] = [pool.namespace.snapshots, snapshotNamed(host, name)];
-  const { held_until: heldUntil } = snapshotReport(snapshot, clock.now().seconds);
+  const { held_until: heldUntil } = snapshotReport(snapshot, pool);
   if (heldUntil !== null) throw new OperatingError('EPERM', `snapshot "${name}" is held until ${formatMoment(heldUntil * 1000)}`);
   return new PagedTask<never, DeletionState>(clock, { deleted: false, done_bytes: 0, total_bytes: null }, async (task) => {
     // A damaged snapshot must be deletable too.

@@ -5,7 +5,7 @@
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import * as v from 'valibot';
-import { Background } from '../../base/async/background.js';
+import { InFlight } from '../../base/async/in-flight.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Describe } from '../../frontend/api/mount.js';
@@ -52,7 +52,7 @@ const methodOf = (calls: object, name: string): Method | undefined =>
 class Connection {
   /** Resolves when the socket is closed and the mount's files are released. */
   readonly ended: Promise<void>;
-  readonly #running: Background;
+  readonly #running = new InFlight();
   #calls: MountCalls | undefined;
   #inFlight = 0;
   #stopping = false;
@@ -61,7 +61,6 @@ class Connection {
     private readonly socket: Socket,
     private readonly options: FileServerOptions,
   ) {
-    this.#running = new Background(options.log);
     this.ended = new Promise((resolve) => socket.on('close', resolve)).then(() => this.#running.idle()).then(() => this.#calls?.end());
     socket.on('error', () => socket.destroy());
     void this.#serve()

@@ -1,6 +1,5 @@
 /** Connects the loans of a partition with those of the others, through the peer service `loans`. It also carries their parity. */
 import { asOperatingError, refuse } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import type { Code } from '../../base/values/code.js';
 import type { LoanService, OtherStores } from '../../namespace/api/loans.js';
 import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
@@ -18,11 +17,10 @@ export interface LoanServiceOptions {
   readonly stores: OtherStores & { close(): void };
   readonly peers: Peers;
   readonly socketOf: (service: string) => string;
-  readonly log: Log;
 }
 
 /** @throws OperatingError if the socket cannot be created */
-export async function serveLoans({ pool, leadership, stores, peers, socketOf, log }: LoanServiceOptions): Promise<CallServer> {
+export async function serveLoans({ pool, leadership, stores, peers, socketOf }: LoanServiceOptions): Promise<CallServer> {
   const [{ loans }, { partition }] = [pool.namespace, leadership];
   const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
   const { service } = loans;
@@ -49,7 +47,7 @@ export async function serveLoans({ pool, leadership, stores, peers, socketOf, lo
     // A blob never changes, so only a failure needs a confirmation.
     read: (range) => service.read(range).catch((error: unknown) => Promise.reject(asOperatingError(error)).finally(confirm)),
   };
-  const server = await serveCalls(socketOf(LOAN_SERVICE), methods, log);
+  const server = await serveCalls(socketOf(LOAN_SERVICE), methods);
   loans.start();
   const ownCode = (): Code | undefined => (pool.namespace.metadataStore.classes.areUsed ? pool.diskSet.membership : undefined);
   const parity = new Caller<ParityService>(peers, LOAN_SERVICE);

@@ -7,7 +7,7 @@
  *
  * Increments and full runs are taken one at a time. Merges run beside them, so the size of the index does not delay an increment.
  */
-import { Background } from '../../base/async/background.js';
+import { InFlight } from '../../base/async/in-flight.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -78,7 +78,7 @@ export class Checkpointer {
   readonly #appender: Appender;
   readonly #stores: RunStores;
   readonly #compactor: HistoryCompactor;
-  readonly #background: Background;
+  readonly #background = new InFlight();
   readonly #stopping = new AbortController();
   readonly #taking = new Mutex();
   readonly #recording = new Mutex();
@@ -102,7 +102,6 @@ export class Checkpointer {
     this.#checkpoint = checkpoint;
     this.#mayIncrement = checkpoint.incremental;
     this.#stores = new RunStores(this.#options, appender);
-    this.#background = new Background(options.log);
     this.#compactor = new HistoryCompactor({ ...options, kv: options.logEtcd ?? options.kv });
     this.#limitBytes = Math.max(options.logBytesMax(), Math.min(this.#keptBytes + LOG_GRACE_BYTES, 2 * options.logBytesMax()));
   }

@@ -1,6 +1,6 @@
 /** The runs of one leader in the stores: it places new ones, knows which lack copies, and deletes those that no leader can need. */
-import { Background } from '../../base/async/background.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { InFlight } from '../../base/async/in-flight.js';
+import { ignoreFailure, OperatingError, asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
@@ -30,7 +30,7 @@ interface Kept {
 export class RunStores {
   /** Why the last run is missing from a store that is online. */
   incomplete: OperatingError | undefined;
-  readonly #pruning: Background;
+  readonly #pruning = new InFlight();
   readonly #inProgress = new Set<string>();
   /** The stores that were compared with the record since a run was last given up. */
   readonly #compared = new Set<string>();
@@ -47,9 +47,7 @@ export class RunStores {
   constructor(
     private readonly options: RunStoresOptions,
     private readonly appender: Pick<Appender, 'epoch' | 'missingStores'>,
-  ) {
-    this.#pruning = new Background(options.log);
-  }
+  ) {}
 
   /** Returns those of the members that are online and have the run. */
   holders(run: Run, members = this.options.disks.membership.members): Member[] {
@@ -124,10 +122,11 @@ export class RunStores {
           .catch((thrown: unknown) => {
             if (signal?.aborted === true) return ignoreFailure(thrown);
             this.#hasLeftovers = true;
-            throw thrown;
+            const { code, message } = asOperatingError(thrown);
+            return this.options.log('warn', `deleting old checkpoints in ${directory} failed: ${message}`, { code });
           })
           .finally(() => this.#comparing.delete(directory));
-        this.#pruning.run(`deleting old checkpoints in ${directory}`, pruned);
+        this.#pruning.track(pruned);
       }
     }
   }

@@ -1,10 +1,9 @@
 /** Calls between the leaders of two partitions. A payload is in V8's serialisation, and a connection has one call at a time. */
 import { createServer, type Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
-import { Background } from '../../base/async/background.js';
+import { InFlight } from '../../base/async/in-flight.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
 import { CompatibleStream } from '../peers/older-framing.js';
@@ -35,8 +34,8 @@ export interface CallServer {
 }
 
 /** @throws OperatingError if the socket cannot be created */
-export async function serveCalls<M extends Methods<M>>(path: string, methods: M, log: Log, callsMax = CALLS_MAX): Promise<CallServer> {
-  const [sockets, running, slots] = [new Set<Socket>(), new Background(log), new Semaphore(callsMax)];
+export async function serveCalls<M extends Methods<M>>(path: string, methods: M, callsMax = CALLS_MAX): Promise<CallServer> {
+  const [sockets, running, slots] = [new Set<Socket>(), new InFlight(), new Semaphore(callsMax)];
   const answer = async ({ name, argument }: { name: keyof M; argument: never }): Promise<Answer> => {
     try {
       if (!server.listening) return { again: true };

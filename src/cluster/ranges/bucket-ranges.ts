@@ -1,10 +1,10 @@
 /** Connects the parts of this folder for the leader of one partition. It knows no sockets, so the simulation runs it too. */
-import { Background } from '../../base/async/background.js';
-import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
+import { InFlight } from '../../base/async/in-flight.js';
+import type { Clock } from '../../base/async/clock.js';
 import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { Bucket, ObjectStore, UploadTotals } from '../../namespace/api/object-store.js';
 import { keyBytes, toBytes } from '../../objects/keys.js';
 import { BucketCopies } from '../../partitioning/ranges/bucket-copies.js';
@@ -40,10 +40,10 @@ export class BucketRanges {
   readonly #member: Member;
   readonly #primary: Primary;
   readonly #calls: RangeCalls;
-  readonly #background: Background;
+  readonly #background = new InFlight();
   /** The buckets whose settings are being copied, or whose move is running. */
   readonly #busy = new Set<string>();
-  #stopFollowing: Cancel | undefined;
+  #task: Task | undefined;
   #isStopping = false;
 
   constructor(private readonly options: BucketRangesOptions) {
@@ -61,22 +61,29 @@ export class BucketRanges {
     this.#member = new Member(this.#context, options.checkpoint);
     this.#primary = new Primary(this.#context);
     this.#calls = { ...this.#member.calls(), ...keyCalls(this.#context) };
-    this.#background = new Background(log);
     this.store = wholeStore(this.#context);
   }
 
   /** It precedes all other calls. */
   async start(): Promise<void> {
-    const { parts, layouts, clock } = this.#context;
+    const { parts, layouts } = this.#context;
     await layouts.load();
     parts.objects.buckets.sharing = this.#primary;
-    this.#stopFollowing = repeatEvery(clock, FOLLOW_MS, () => layouts.shared.forEach((name) => this.#attend(name)));
+    this.#task = parts.tasks.group(this.#context).add({
+      name: 'bucket-moves',
+      what: 'the move of a bucket',
+      effect: 'writes',
+      everyMs: FOLLOW_MS,
+      step: async () => layouts.shared.forEach((name) => this.#attend(name)),
+      undone: () => this.failure,
+    });
+    this.#task.start();
   }
 
   /** Ends the moves at their next step. Requests are still served. */
   stop(): void {
     this.#isStopping = true;
-    this.#stopFollowing?.();
+    void this.#task?.stop();
   }
 
   idle(): Promise<void> {

@@ -33,11 +33,11 @@ export class RangeService {
 
   /** @throws OperatingError */
   async start(): Promise<void> {
-    const { socketOf, log } = this.options;
+    const { socketOf } = this.options;
     await this.ranges.start();
     const ask: Methods['ask'] = (question) =>
       (this.#slots[RANKS[question.name] ?? 0] ??= new Semaphore(CALLS_MAX)).run(() => this.ranges.answer(question));
-    this.#server = await serveCalls<Methods>(socketOf(RANGE_SERVICE), { ask }, log, Number.MAX_SAFE_INTEGER);
+    this.#server = await serveCalls<Methods>(socketOf(RANGE_SERVICE), { ask }, Number.MAX_SAFE_INTEGER);
   }
 
   /** Finishes the calls that it is answering. Those that it has made to other partitions fail. */

@@ -2,8 +2,9 @@
  * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters' replicas and logs, the working replica, and
  * index backups. Scrub and check run all of it. The replicas are also verified once after each start, because a start does not read them.
  */
-import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Disk } from '../../disk/device/disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Inspection } from '../../disk/device/media.js';
@@ -47,9 +48,6 @@ export interface AuditRequest {
 
 export class MetadataAudit {
   readonly #options: MetadataAuditOptions;
-  #cancelStart: Cancel | undefined;
-  #afterStart: Promise<void> | undefined;
-  #stopped = false;
 
   constructor(options: MetadataAuditOptions) {
     this.#options = options;
@@ -101,22 +99,16 @@ export class MetadataAudit {
   }
 
   /** Schedules a background audit and repair of the replicas, AFTER_START_MS from now. */
-  start(): void {
-    this.#cancelStart = this.#options.clock.after(AFTER_START_MS, () => {
-      this.#afterStart = this.#verifyReplicas();
-    });
+  start(tasks: Supervisor): void {
+    const step = (): Promise<void> => this.#verifyReplicas(() => task.stopped);
+    const task = tasks.add({ name: 'replica-check', what: 'the check of the replicas of the index', effect: 'reads', step });
+    task.start(AFTER_START_MS);
   }
 
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#cancelStart?.();
-    await this.#afterStart;
-  }
-
-  async #verifyReplicas(): Promise<void> {
+  async #verifyReplicas(stopped: () => boolean): Promise<void> {
     if ((await this.#options.working.isVerified?.()) === true) return;
-    const checkpoint = (): Promise<void> => (this.#stopped ? Promise.reject(new JobEnded()) : Promise.resolve());
-    const pause = this.paced(checkpoint, () => this.#stopped);
+    const checkpoint = (): Promise<void> => (stopped() ? Promise.reject(new JobEnded()) : Promise.resolve());
+    const pause = this.paced(checkpoint, stopped);
     try {
       const items = await this.#options.quorum.audit({ repair: true, logs: false, pause });
       this.#options.log('info', 'the replicas of the index were verified', { verified: reportOf(items).verified.replica });

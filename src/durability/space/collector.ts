@@ -16,6 +16,9 @@ import { EPOCH_MAX, makeBlobId } from '../../base/data/ids.js';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { BACKGROUND_INTERVAL_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { plural } from '../../base/plural.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
+import type { Task } from '../../base/tasks/task.js';
 import { decodeLocationRow } from '../../index/schema/blob-rows.js';
 import type { Range, Row } from '../../index/api/index-store.js';
 import { Semaphore } from '../../base/async/semaphore.js';
@@ -27,14 +30,13 @@ import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, decodeLocation } from '../../storage/format/location-codec.js';
 import type { Storage } from '../../storage/api/storage.js';
-import { Repeater } from '../../base/async/repeat-every.js';
 import type { Log } from '../../base/log.js';
 import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
 import { undecidedEpoch } from './older-index.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 
 export interface CollectorOptions {
-  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins'>;
+  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'tasks'>;
   readonly storage: Storage;
   readonly clock: Clock;
   readonly log: Log;
@@ -61,13 +63,13 @@ interface Found {
 
 interface Waiting {
   readonly atMs: number;
-  readonly pauseMs: number;
+  readonly failures: number;
   readonly error: OperatingError;
 }
 
 export class Collector {
   readonly #options: CollectorOptions;
-  readonly #repeater: Repeater;
+  readonly #task: Task;
   /** Allows one collection at a time. */
   readonly #collecting = new Mutex();
   readonly #frees = new Semaphore(COLLECT_FREES_MAX);
@@ -86,30 +88,38 @@ export class Collector {
 
   constructor(options: CollectorOptions) {
     this.#options = options;
-    const { clock, log } = options;
-    const what = 'collection of freed space';
-    this.#repeater = new Repeater({ clock, log, what, intervalMs: BACKGROUND_INTERVAL_MS, round: () => this.collect() });
+    const waiting = this.#waiting;
+    this.#task = options.namespace.tasks.group(options).add({
+      name: 'collector',
+      get what() {
+        return waiting.size > 0 ? `freeing the space of ${plural(waiting.size, 'deleted blob')}` : 'collection of freed space';
+      },
+      // An undecided pool still frees what was written after the recovery.
+      effect: 'writes',
+      everyMs: BACKGROUND_INTERVAL_MS,
+      step: () => this.collect(),
+      undone: () => [...waiting.values()].at(-1)?.error,
+    });
   }
 
   status(): CollectorStatus {
-    const waiting = [...this.#waiting.values()];
     return {
       contents: this.#contents,
       freedBlobs: this.#freedBlobs,
       freedBytes: this.#freedBytes,
-      waitingBlobs: waiting.length,
-      failure: this.#repeater.failure ?? waiting.at(-1)?.error,
+      waitingBlobs: this.#waiting.size,
+      failure: this.#task.failure,
     };
   }
 
   /** Starts collecting every BACKGROUND_INTERVAL_MS. */
   start(): void {
-    this.#repeater.start();
+    this.#task.start();
   }
 
   /** Stops after the current step. */
   async stop(): Promise<void> {
-    await this.#repeater.stop();
+    await this.#task.stop();
     await this.#collecting.idle();
   }
 
@@ -140,7 +150,7 @@ export class Collector {
     if (urgent) this.#found = undefined;
     const undecided = Math.max(await undecidedEpoch(index), await unverifiedLoansEpoch(index));
     const skips = !urgent && undecided > 0 && this.#options.clock.monotonicMs() < this.#skipsUntilMs;
-    for (let start = skips ? freeKey(makeBlobId(Math.min(undecided, EPOCH_MAX), 0), 0) : undefined; !this.#repeater.stopped;) {
+    for (let start = skips ? freeKey(makeBlobId(Math.min(undecided, EPOCH_MAX), 0), 0) : undefined; !this.#task.stopped;) {
       this.#found ??= await this.#find(start, undecided);
       const { rows, position } = this.#found;
       if (index.durablePosition < position) {
@@ -184,7 +194,7 @@ export class Collector {
   async #dropContents(): Promise<void> {
     const { metadataStore } = this.#options.namespace;
     let range = tableRange(TABLES.garbage, 1);
-    while (!this.#repeater.stopped) {
+    while (!this.#task.stopped) {
       const row = (await metadataStore.index.scan(range))[0];
       if (row === undefined) return;
       // The namespace finishes an incomplete truncation itself.
@@ -262,8 +272,9 @@ export class Collector {
     const before = this.#waiting.get(name);
     if (this.#waiting.size === 0) log('warn', `could not free ${what}, will retry: ${error.message}`, { code: error.code });
     if (before === undefined && this.#waiting.size >= waitingMax) return false;
-    const pauseMs = Math.min(COLLECT_RETRY_MS_MAX, before === undefined ? COLLECT_RETRY_MS_MIN : before.pauseMs * 2);
-    this.#waiting.set(name, { atMs: clock.monotonicMs() + pauseMs, pauseMs, error });
+    const failures = (before?.failures ?? 0) + 1;
+    const pauseMs = backoffMs({ firstMs: COLLECT_RETRY_MS_MIN, maxMs: COLLECT_RETRY_MS_MAX }, failures);
+    this.#waiting.set(name, { atMs: clock.monotonicMs() + pauseMs, failures, error });
     return true;
   }
 }

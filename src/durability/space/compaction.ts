@@ -14,13 +14,14 @@
  * partly freed segments on each disk.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, crashOnBug, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, crashOnBug } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { ScannedShard, SegmentUse } from '../../storage/api/storage.js';
 import { Pace, type Usage } from '../jobs/pace.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
-import { Repeater } from '../../base/async/repeat-every.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { COMPACT_BYTES_MAX, COMPACT_INTERVAL_MS, COMPACT_SURVEYS_MAX, HEAL_SHARE, SMALL_SEGMENTS_MAX } from '../limits.js';
@@ -59,29 +60,23 @@ export class Compactor {
   readonly #pace: Pace;
   /** The live records of each segment from which nothing could be moved. The segment is skipped until that number changes. */
   readonly #left = new Map<string, number>();
-  readonly #repeater: Repeater;
+  #task: Task | undefined;
 
   constructor(options: CompactorOptions) {
     this.#options = options;
     this.#rebuilder = new Rebuilder(options);
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
-    const { clock, log } = options;
-    this.#repeater = new Repeater({ clock, log, what: 'compaction', intervalMs: COMPACT_INTERVAL_MS, round: () => this.#round() });
   }
 
-  /** Starts compacting every COMPACT_INTERVAL_MS. */
-  start(): void {
-    this.#repeater.start();
-  }
-
-  /** Stops after the current step. */
-  stop(): Promise<void> {
-    return this.#repeater.stop();
-  }
-
-  /** The error of the last round, if it failed. */
-  get failure(): OperatingError | undefined {
-    return this.#repeater.failure;
+  start(tasks: Supervisor): void {
+    this.#task = tasks.add({
+      name: 'compaction',
+      what: 'compaction',
+      effect: 'writes',
+      everyMs: COMPACT_INTERVAL_MS,
+      step: () => this.#round(),
+    });
+    this.#task.start();
   }
 
   async #round(): Promise<void> {
@@ -120,7 +115,7 @@ export class Compactor {
     const segments = storage.segments(disk);
     this.#forgetGone(disk, segments);
     for (const segment of worthEmptying(segments)) {
-      if (this.#repeater.stopped || report.bytes >= COMPACT_BYTES_MAX) return;
+      if (this.#task?.stopped === true || report.bytes >= COMPACT_BYTES_MAX) return;
       if (this.#left.get(keyOf(segment)) === segment.liveRecords) continue;
       await this.#empty(segment, report);
     }
@@ -128,7 +123,7 @@ export class Compactor {
 
   async #empty(segment: SegmentUse, report: Writable<CompactReport>): Promise<void> {
     const { storage, clock } = this.#options;
-    const ending = (): boolean => this.#repeater.stopped;
+    const ending = (): boolean => this.#task?.stopped === true;
     let moved = 0;
     for await (const found of storage.scanRecords(segment.disk, { segment: segment.segment, offset: 0 }, { frames: false })) {
       if (found.segment !== segment.segment || found.kind === 'segment') break;

@@ -141,7 +141,7 @@ export class ApplyStep {
   async drop(row: InodeRow, left: InodeRow, locks = this.plan.locks): Promise<void> {
     const { activeInodes } = this.parts;
     if (!isDirectory(row.mode) && left.links > 0) return this.change.putInode(left);
-    checkLockKept(locks, row, undefined, this.now);
+    checkLockKept(locks, row, undefined, this.change.clockWatch.trustedMs);
     await (isDirectory(row.mode) ? activeInodes.remove(this.change, left) : activeInodes.unlinked(this.change, left));
   }
 
@@ -190,7 +190,7 @@ export class ApplyStep {
     if (fileType(row.mode) !== fileType(attributes.mode) || !keepsContent)
       inconsistent('it changes the type or content of a file in place');
     const changed = await this.#withAttributes(row, attributes);
-    checkLockKept(this.plan.locks, row, changed, this.now);
+    checkLockKept(this.plan.locks, row, changed, this.change.clockWatch.trustedMs);
     this.change.putInode(changed);
     Object.assign(this.#cursor, { node: row.ino, offset: row.size });
     if ((row.flags & INODE_HAS_XATTRS) === 0) return;

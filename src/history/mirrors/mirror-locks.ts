@@ -1,7 +1,6 @@
 /** Decides which of a mirror's locks hold against received changes (I12). */
-import type { Time } from '../../base/async/clock.js';
 import { INODE_COMPLIANCE, INODE_HIDDEN, INODE_LOCK_FLAGS, INODE_SOFT_RETENTION, type InodeRow } from '../../index/schema/inode-row.js';
-import { LockError, protectionOf, toMs } from '../../namespace/api/locks.js';
+import { LockError, protectionOf, type TrustedMs } from '../../namespace/api/locks.js';
 
 /**
  * - `compliance`: a sender may have lifted any lock, except a retention in compliance mode.
@@ -14,22 +13,23 @@ export type KeptLocks = 'all' | 'compliance' | 'others' | 'none';
 /** Such a retention lets the mount change a current file, and a receiver then replaces the inode. */
 const isSoft = ({ flags }: InodeRow): boolean => (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
 
-export const isRetained = (file: InodeRow, now: Time): boolean => (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > toMs(now);
+export const isRetained = (file: InodeRow, nowMs: TrustedMs): boolean =>
+  (file.flags & INODE_COMPLIANCE) !== 0 && file.lockedUntilMs > nowMs;
 
-export const isRetainedStrictly = (file: InodeRow, now: Time): boolean => isRetained(file, now) && !isSoft(file);
+export const isRetainedStrictly = (file: InodeRow, nowMs: TrustedMs): boolean => isRetained(file, nowMs) && !isSoft(file);
 
 /** @param next the changed row, or undefined if the inode is destroyed @throws LockError */
-export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | undefined, now: Time): void {
-  if (kept === 'none' || (kept === 'others' && isRetainedStrictly(row, now))) return;
+export function checkLockKept(kept: KeptLocks, row: InodeRow, next: InodeRow | undefined, nowMs: TrustedMs): void {
+  if (kept === 'none' || (kept === 'others' && isRetainedStrictly(row, nowMs))) return;
   if (
-    isRetainedStrictly(row, now) &&
-    (next === undefined || !isRetained(next, now) || next.lockedUntilMs < row.lockedUntilMs || isSoft(next))
+    isRetainedStrictly(row, nowMs) &&
+    (next === undefined || !isRetained(next, nowMs) || next.lockedUntilMs < row.lockedUntilMs || isSoft(next))
   )
     throw new LockError(
       `the transfer would remove or unlock a file that is retained in compliance mode until ${new Date(row.lockedUntilMs).toISOString()}`,
       'Compare the clocks of both machines, or receive into another directory.',
     );
-  const protection = kept !== 'compliance' ? protectionOf(row, toMs(now)) : undefined;
+  const protection = kept !== 'compliance' ? protectionOf(row, nowMs) : undefined;
   const keepsLock = next !== undefined && (row.flags & ~next.flags & INODE_LOCK_FLAGS) === 0 && next.lockedUntilMs >= row.lockedUntilMs;
   if (protection !== undefined && !keepsLock)
     throw new LockError(

@@ -1,9 +1,10 @@
 /** The mirrors of one pool. This file lets one receiver use a directory at a time, and one publication run at a time. */
-import type { Background } from '../../base/async/background.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import type { MirrorRow } from '../../index/schema/mirror-rows.js';
 import type { MissingFiles } from '../../namespace/api/missing-files.js';
@@ -24,7 +25,7 @@ import { Sender } from './sender.js';
 import { keptStates, pathText, rowAt } from './tree-states.js';
 
 export type PoolMirrorsOptions = Omit<ReceiverParts, 'readSlots' | 'checkRunning' | 'isInUse'> & {
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;
@@ -38,18 +39,25 @@ export class PoolMirrors implements api.MirrorStore {
   readonly #publishing = new Mutex(1024);
   /** One entry for each receiver or command that uses a directory. A directory that is still to be made is 0. */
   readonly #users = new Set<{ directory: Ino }>();
-  #failure: OperatingError | undefined;
-  #isPaused = false;
-  #willDiscard = false;
-  #cancelRetry: (() => void) | undefined;
+  readonly #applying: Task;
+  readonly #discarding: Task;
 
   constructor(options: PoolMirrorsOptions) {
+    const task = (name: string, what: string, work: () => Promise<void>): Task =>
+      options.tasks.add({
+        name,
+        what,
+        effect: 'writes',
+        retry: { firstMs: APPLY_RETRY_MS, maxMs: APPLY_RETRY_MS },
+        step: () => this.#publishing.enqueue(work),
+      });
+    this.#applying = task('mirror-update', 'application of received changes', () => this.#finishOthers());
+    this.#discarding = task('restore-cleanup', 'discarding an interrupted restore', () => this.#discardAbandoned());
     const checkRunning = (): void => {
-      if (this.#isPaused || options.stopped())
-        refuse('ECANCELED', 'the daemon is stopping', 'The transfer can be continued after its next start.');
+      if (this.#applying.stopped) refuse('ECANCELED', 'the daemon is stopping', 'The transfer can be continued after its next start.');
     };
     const isInUse = (directory: Ino): boolean => [...this.#users].some((user) => user.directory === directory);
-    options.metadataStore.mirrors.onAbandoned = () => this.#discardAbandoned();
+    options.metadataStore.mirrors.onAbandoned = () => this.#discarding.run();
     this.#parts = { ...options, readSlots: new Semaphore(SEND_READS_MAX), checkRunning, isInUse };
     options.snapshots.afterMirrorChange = () => this.#publishing.enqueue(() => this.#finishOthers());
   }
@@ -102,22 +110,22 @@ export class PoolMirrors implements api.MirrorStore {
       this.#parts.checkRunning();
       await begin().catch(async (error: unknown) => {
         // The commit may have succeeded without becoming durable.
-        this.#retryLater();
+        this.#applying.wake(APPLY_RETRY_MS);
         throw error;
       });
       await this.#run(publication);
     });
-    this.#parts.background.track(published);
+    this.#parts.tasks.track(published);
     return published;
   }
 
   async #run(publication: Publication): Promise<void> {
     try {
       await publication.run();
-      this.#failure = undefined;
+      this.#applying.retry();
     } catch (thrown) {
-      const { code, message } = (this.#failure = asOperatingError(thrown));
-      this.#retryLater();
+      const { code, message } = asOperatingError(thrown);
+      this.#applying.fail(thrown);
       throw new OperatingError(code, `the received changes cannot be applied now: ${message}`, {
         hint: 'The mirror shows its old state, and the pool applies them as soon as it can. To discard them, run "ostraka receive POOL --into DIR --abort".',
       });
@@ -138,55 +146,34 @@ export class PoolMirrors implements api.MirrorStore {
     if (row !== undefined && isUnfinished(row)) await this.#publishing.enqueue(() => this.#finishOthers());
   }
 
-  #retryLater(): void {
-    this.#cancelRetry?.();
-    if (!this.#isPaused && !this.#parts.stopped()) this.#cancelRetry = this.#parts.clock.after(APPLY_RETRY_MS, () => this.resume());
-  }
-
   resume(): void {
-    const { metadataStore, background } = this.#parts;
-    this.#isPaused = false;
-    this.#discardAbandoned();
-    if (!metadataStore.mirrors.all().some(isUnfinished)) return;
-    background.run(
-      'application of received changes',
-      this.#publishing.enqueue(() => this.#finishOthers()),
-    );
+    if (!this.#parts.stopped()) for (const task of [this.#discarding, this.#applying]) task.start();
   }
 
   /** Frees what interrupted restores have received for directories that are gone. */
-  #discardAbandoned(): void {
-    const { metadataStore, background, stopped, isInUse } = this.#parts;
+  async #discardAbandoned(): Promise<void> {
+    const { metadataStore, isInUse } = this.#parts;
     const { interrupted } = metadataStore.mirrors;
-    if (interrupted.size === 0 || this.#willDiscard) return;
-    this.#willDiscard = true;
-    const discard = async (): Promise<void> => {
-      this.#willDiscard = false;
-      for (const directory of interrupted.keys()) {
-        if (this.#isPaused || stopped()) return;
-        const row = await metadataStore.exclusively(async () => metadataStore.inode(directory));
-        if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory))
-          await discardReceipt(this.#parts, directory, false);
-      }
-    };
-    // The caller may be an effect of a commit, which holds the lock.
-    background.run(
-      'discarding an interrupted restore',
-      Promise.resolve().then(() => this.#publishing.enqueue(discard)),
-    );
+    for (const directory of interrupted.keys()) {
+      if (this.#discarding.stopped) return;
+      const row = await metadataStore.exclusively(async () => metadataStore.inode(directory));
+      if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory)) await discardReceipt(this.#parts, directory, false);
+    }
   }
 
-  pause(): Promise<void> {
-    this.#isPaused = true;
-    this.#cancelRetry?.();
-    return this.#publishing.idle();
+  async pause(): Promise<void> {
+    await Promise.all([this.#applying.stop(), this.#discarding.stop(), this.#publishing.idle()]);
   }
 
   async #described(row: MirrorRow): Promise<api.Mirror> {
     const { metadataStore, clock } = this.#parts;
     const paths = new StatePaths(new SavedState(metadataStore.index, Infinity, clock), clock);
     const name = row.directory === ROOT_INO ? undefined : await paths.directory(row.directory);
-    return { ...row, path: (name && (await paths.pathOf(name))) ?? [], failure: isUnfinished(row) ? this.#failure?.message : undefined };
+    return {
+      ...row,
+      path: (name && (await paths.pathOf(name))) ?? [],
+      failure: isUnfinished(row) ? this.#applying.failure?.message : undefined,
+    };
   }
 
   all(): Promise<api.Mirror[]> {

@@ -160,7 +160,7 @@ export class Publication {
   /** A snapshot that the operator has put on hold stays. */
   async #deleteSnapshot(id: number | undefined): Promise<void> {
     const snapshot = this.parts.snapshots.all().find((each) => each.id === id);
-    if (snapshot !== undefined && snapshot.heldUntilSeconds <= this.parts.clock.now().seconds)
+    if (snapshot !== undefined && snapshot.heldUntilSeconds * 1000 <= this.parts.metadataStore.clockWatch.trustedMs)
       await this.parts.snapshots.delete(snapshot.name, true);
   }
 

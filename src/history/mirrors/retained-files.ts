@@ -36,10 +36,10 @@ export async function checkRetainedFiles(parts: ReceiverParts, directory: Ino, b
   for await (const key of changedKeys(metadataStore.index, clock, before.id, Infinity, TABLES.inode)) {
     checkRunning();
     const row = await old.state.linkedInode(parseNumberKey(key));
-    if (row === undefined || !isRetainedStrictly(row, clock.now()) || !(await old.has(row))) continue;
+    if (row === undefined || !isRetainedStrictly(row, metadataStore.clockWatch.trustedMs) || !(await old.has(row))) continue;
     const next = await live.linkedInode(row.ino);
     if (next === undefined) replaced.add(row.ino);
-    else checkLockKept('compliance', row, next, clock.now());
+    else checkLockKept('compliance', row, next, metadataStore.clockWatch.trustedMs);
   }
   if (replaced.isEmpty) return;
   await old.walk(async ({ ino, place }) => {
@@ -48,7 +48,7 @@ export async function checkRetainedFiles(parts: ReceiverParts, directory: Ino, b
     const row = await old.row(ino);
     const next = await successorOf(parts, live, directory, await old.pathOf(place), row.version);
     const isSame = next !== undefined && (await isSameFile(parts, { state: old.state, row }, { state: live, row: next }));
-    checkLockKept(locks, row, isSame ? next : undefined, clock.now());
+    checkLockKept(locks, row, isSame ? next : undefined, metadataStore.clockWatch.trustedMs);
   });
 }
 

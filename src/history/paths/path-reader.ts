@@ -10,7 +10,7 @@ import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { hasCustomerKey } from '../../index/schema/object-rows.js';
 import { direntKey, symlinkKey } from '../../index/schema/tables.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
-import { hasLock, lockOf, protectionOf, toMs } from '../../namespace/api/locks.js';
+import { hasLock, lockOf, protectionOf } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';
 import { needsCustomerKey, type Metadata } from '../../namespace/api/object-store.js';
@@ -114,7 +114,7 @@ export class PathReader {
       const details = {
         size: type === S_IFDIR ? row.size : summaryOf('', row).size,
         modified: row.mtime,
-        protection: hasLock(row) ? protectionOf(row, toMs(this.options.clock.now()), false) : undefined,
+        protection: hasLock(row) ? protectionOf(row, this.options.metadataStore.clockWatch.trustedMs, false) : undefined,
         hasCustomerKey: hasCustomerKey(row),
         target: link && Buffer.from(decodeBytes(link, 'symlink')).toString('latin1'),
       };

@@ -9,7 +9,7 @@ import { classOf } from '../../index/schema/class-rows.js';
 import { changedInode, INODE_HAS_XATTRS, ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { direntRange, xattrKey } from '../../index/schema/tables.js';
 import { ACCESS_ACL } from '../../namespace/api/acl.js';
-import { hasLock, LockError, protectionOf, toMs } from '../../namespace/api/locks.js';
+import { hasLock, LockError, protectionOf } from '../../namespace/api/locks.js';
 import { S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket, Draft, Metadata, Owner } from '../../namespace/api/object-store.js';
@@ -136,13 +136,14 @@ export class PoolPaths implements PathStore {
   }
 
   async draft(path: Path, bytes: number, overwrite: boolean): Promise<Draft> {
-    const { metadataStore, writeBack, clock, changes } = this.options;
+    const { metadataStore, writeBack, changes } = this.options;
     await this.#beginChange(path);
     const check = async (): Promise<number> => {
       const found = await walkTo(metadataStore, path);
       checkVacant(found, overwrite);
       const old = found.entry && (await metadataStore.inode(found.entry.ino));
-      const protection = old !== undefined && hasLock(old) ? protectionOf(old, toMs(clock.now()), false) : undefined;
+      const protection =
+        old !== undefined && hasLock(old) ? protectionOf(old, this.options.metadataStore.clockWatch.trustedMs, false) : undefined;
       if (protection !== undefined) throw new LockError(`the file ${protection}`);
       const above = (await metadataStore.inode(lastOf(found.parents))) ?? { quota: 0, flags: 0 };
       const refusal = metadataStore.quotas.refusal(above.quota, bytes - (old?.allocatedBytes ?? 0));

@@ -3,7 +3,7 @@ import type { Time } from '../../base/async/clock.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { withClass } from '../../index/schema/class-rows.js';
 import { changedInode, hasName, INODE_HAD_NAMES, type InodeRow } from '../../index/schema/inode-row.js';
-import { checkRemovable, toMs } from '../../namespace/api/locks.js';
+import { checkRemovable } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { LINKS_MAX } from '../../namespace/limits.js';
@@ -92,7 +92,7 @@ export class EntryEditor {
     await this.#unname(change, place, row, now);
     if (key !== undefined && (await this.histories.keep(change, key, row, now))) return;
     // The file is a version, so a bucket's default retention protects it.
-    checkRemovable(withBindingRetention(row), toMs(now));
+    checkRemovable(withBindingRetention(row), change.clockWatch.trustedMs);
     await this.run.parts.directories.dropLink(change, row, now);
   }
 

@@ -17,7 +17,7 @@ import {
   INODE_IMMUTABLE,
 } from '../../index/schema/inode-row.js';
 import { decodeVersion, versionKey, versionRange, type VersionRow } from '../../index/schema/version-rows.js';
-import { checkRemovable, toMs, LockError, protectionOf } from '../../namespace/api/locks.js';
+import { checkRemovable, LockError, protectionOf } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { deleteVersion, markerTime, newestOlder, olderVersion, putVersion } from '../../objects/history.js';
@@ -119,9 +119,9 @@ export class KeyHistories {
       const saved = await this.#savedRow(at, row.version);
       return saved !== undefined && (row.version !== 0 || saved.ino === row.ino) ? undefined : row;
     };
-    const check = async (row: InodeRow | undefined, order: number, now: Time): Promise<void> => {
+    const check = async (row: InodeRow | undefined, order: number): Promise<void> => {
       if (order >= run.present.id) refuse('EPERM', 'the key was written during the rollback');
-      if (row !== undefined) checkRemovable(withBindingRetention(row), toMs(now));
+      if (row !== undefined) checkRemovable(withBindingRetention(row), run.parts.metadataStore.clockWatch.trustedMs);
       if (row !== undefined && !isDirectory(row.mode)) await run.checkSaved(row);
     };
     const remove = (version: number): Promise<void> =>
@@ -129,15 +129,14 @@ export class KeyHistories {
         const older = await olderVersion(change, live.directory, key, version);
         const row = older === undefined ? await newerCurrent() : await change.inode(older.ino);
         if (older === undefined && row?.version !== version) return;
-        await check(row, older?.order ?? version, now);
+        await check(row, older?.order ?? version);
         await keyTree.delete({ change, now, bucket: changes.checkBucket(live), key }, { version });
         change.onCommit(() => run.counts.removed++);
       });
 
-    const now = run.parts.clock.now();
     const current = await newerCurrent();
-    await check(current, current?.version ?? 0, now);
-    for await (const row of rows()) if (!(await isWanted(row))) await check(await metadataStore.inode(row.ino), row.order, now);
+    await check(current, current?.version ?? 0);
+    for await (const row of rows()) if (!(await isWanted(row))) await check(await metadataStore.inode(row.ino), row.order);
     // Delete markers go last, so that no newer version becomes the current one on the way.
     for (const isMarker of [false, true])
       for await (const row of rows()) if ((row.ino === 0) === isMarker && !(await isWanted(row))) await remove(row.version);
@@ -166,7 +165,7 @@ export class KeyHistories {
     if (!(await this.hasNewer(change, at))) return copy;
     if ((await findObject(change, at.live.directory, at.key)) !== undefined)
       refuse('EPERM', 'the key has another file that cannot be removed');
-    return withSoftRetention(changedInode(copy, { version: change.newPublicId() }), at.live, now);
+    return withSoftRetention(changedInode(copy, { version: change.newPublicId() }), at.live, change.clockWatch.retentionStartMs(now));
   }
 
   /** Makes a file that loses its name an older version, if it is one in the snapshot or the key keeps all. Returns false otherwise. */
@@ -175,7 +174,7 @@ export class KeyHistories {
     const isSaved = saved !== undefined && saved.ino !== 0 && (row.version !== 0 || saved.ino === row.ino);
     if (!isSaved) {
       if (!keepsLocked(at) || (row.flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0) return false;
-      const protection = protectionOf(withBindingRetention(row), toMs(ctime));
+      const protection = protectionOf(withBindingRetention(row), change.clockWatch.trustedMs);
       if (protection === undefined && !(await this.hasNewer(change, at))) return false;
       // `unwind` has reported the keys that have older versions.
       if ((await newestOlder(change, at.live.directory, at.key)) === undefined)

@@ -3,8 +3,9 @@ import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import type { Background } from '../../base/async/background.js';
 import { CHANGE_STEP_ROWS, NAME_BYTES_MAX } from '../../base/limits.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { isoTime } from '../../base/values/moment.js';
 import { pages } from '../../index/kv/pages.js';
 import { parseReceivedKey } from '../../index/schema/mirror-rows.js';
@@ -34,7 +35,7 @@ export type PoolSnapshotsOptions = RestoreParts & {
   readonly scheduler: CommitScheduler;
   readonly writeBack: Pick<WriteBack, 'room'>;
   readonly space: Pick<Space, 'indexHasRoom'>;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   /** See `NamespaceOptions`. */
   readonly nodesKnow?: ((feature: 'full-snapshots') => Promise<boolean>) | undefined;
   readonly stopped: () => boolean;
@@ -67,11 +68,19 @@ export class PoolSnapshots implements api.SnapshotStore {
   readonly #options: PoolSnapshotsOptions;
   readonly #set: SnapshotSet;
   readonly #release: SnapshotRelease;
-  #releasing: Promise<void> | undefined;
-  #cancelRetry: (() => void) | undefined;
+  readonly #releasing: Task;
 
   constructor(options: PoolSnapshotsOptions) {
     this.#options = options;
+    this.#releasing = options.tasks.add({
+      name: 'snapshot-release',
+      what: 'release of deleted snapshots',
+      effect: 'writes',
+      step: async () => {
+        await this.#release.run();
+        if (this.deleting > 0) this.#releasing.wake(SNAPSHOT_RETRY_MS);
+      },
+    });
     this.#set = options.metadataStore.snapshots;
     this.#set.indexHasRoom = () => options.space.indexHasRoom;
     this.#release = new SnapshotRelease(options.metadataStore, options.clock, options.stopped);
@@ -195,11 +204,11 @@ export class PoolSnapshots implements api.SnapshotStore {
 
   /** @param byReceiver true for the receiver that uses the snapshot */
   async delete(name: string, byReceiver = false): Promise<void> {
-    const { metadataStore, clock } = this.#options;
+    const { metadataStore } = this.#options;
     this.#existing(name);
     await this.#announced('deleted', async (change) => {
       const snapshot = this.#existing(name);
-      if (snapshot.heldUntilSeconds > clock.now().seconds)
+      if (snapshot.heldUntilSeconds * 1000 > change.clockWatch.trustedMs)
         refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}`);
       const { before, reverts, work } = metadataStore.mirrors.changing?.receipt ?? {};
       if (!byReceiver && [before, reverts, work].includes(snapshot.id))
@@ -223,27 +232,15 @@ export class PoolSnapshots implements api.SnapshotStore {
 
   /** Starts to release the data of deleted snapshots in the background. After a failure it tries again later. */
   resume(): void {
-    const { background, clock, stopped } = this.#options;
-    if (this.#releasing !== undefined || this.deleting === 0 || stopped()) return;
-    this.close();
-    // The caller may be an effect of a commit, which holds the lock.
-    const running = Promise.resolve().then(() => this.#release.run());
-    this.#releasing = running.finally(() => {
-      this.#releasing = undefined;
-      if (this.deleting > 0 && !stopped()) this.#cancelRetry = clock.after(SNAPSHOT_RETRY_MS, () => this.resume());
-    });
-    background.run('release of deleted snapshots', this.#releasing);
+    if (this.deleting > 0) this.#releasing.run();
   }
 
   async released(): Promise<void> {
     while (this.deleting > 0) {
       this.resume();
-      await (this.#releasing ?? refuse('ECANCELED', 'the pool is closing; its next start releases the rest of the deleted snapshots'));
+      if (this.#releasing.stopped) refuse('ECANCELED', 'the pool is closing; its next start releases the rest of the deleted snapshots');
+      await this.#releasing.settled();
     }
-  }
-
-  close(): void {
-    this.#cancelRetry?.();
   }
 
   tree(snapshot: api.Snapshot): api.SnapshotTree {

@@ -9,14 +9,14 @@ import { classOf, decodeClass } from '../../index/schema/class-rows.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
 import { quotaKey, tableRange, TABLES } from '../../index/schema/tables.js';
-import { addsLock, fileLockedUntilMs, hasLock, lockOf, protectionOf, toMs, type LockChange } from '../../namespace/api/locks.js';
+import { addsLock, fileLockedUntilMs, hasLock, lockOf, protectionOf, type LockChange, type TrustedMs } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { changeLock } from '../../namespace/transactions/lock-changes.js';
 import type { Path, RestoreRun } from './restore-run.js';
 
 /** Returns the parts of the lock of `source` that `row` lacks. */
-function missingLock(source: InodeRow, row: InodeRow, nowMs: number): LockChange {
+function missingLock(source: InodeRow, row: InodeRow, nowMs: TrustedMs): LockChange {
   const [old, present] = [lockOf(source), lockOf(row)];
   const part = (name: 'legalHold' | 'immutable' | 'appendOnly'): true | undefined => (old[name] && !present[name] ? true : undefined);
   const isComplying = present.retention?.mode === 'compliance' && present.retention.untilMs > nowMs;
@@ -102,10 +102,10 @@ export class RestoredSettings {
     const why = run.inPlace ? obstacle : 'a copy at another path is not locked';
     const busy = await run.step(async (change, now) => {
       const row = await change.inode(ino);
-      const lock = row && missingLock(source, row, toMs(now));
+      const lock = row && missingLock(source, row, change.clockWatch.trustedMs);
       if (row === undefined || lock === undefined || !addsLock(lock)) return undefined;
       if (why === undefined && run.parts.lockedFiles.needsFlush(ino)) return lock;
-      const protection = protectionOf(source, toMs(now));
+      const protection = protectionOf(source, change.clockWatch.trustedMs);
       if (why === undefined) {
         change.skipVersioning();
         changeLock(change, row, lock, now);

@@ -98,6 +98,9 @@ export const lastPassesKey = (): Buffer => settingKey('.last-passes');
 /** This marker names the group of disks that `ostraka index place` has chosen for the voters, as JSON. */
 export const indexGroupKey = (): Buffer => settingKey('.index-group');
 
+/** This marker holds the last day that the pool has believed, as JSON (clock-watch.ts). */
+export const clockKey = (): Buffer => settingKey('.clock');
+
 /** This marker exists once the index may have rows of an optional feature. */
 export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${feature}`);
 

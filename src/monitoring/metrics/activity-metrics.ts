@@ -72,8 +72,19 @@ function addS3(scrape: Scrape, sources: MetricsSources): void {
   scrape.counter('s3_workers_replaced_total', 'The S3 workers that have crashed or hung.', s3.workers?.replaced);
 }
 
+function addTasks(scrape: Scrape, { pool }: MetricsSources): void {
+  const all = pool.namespace.tasks.all().map((task) => task.status());
+  const each = (value: (task: (typeof all)[number]) => number): Series[] => all.map((task) => [{ task: task.name }, value(task)]);
+  const [failing, held] = ['failing', 'held'].map((wanted) => each(({ state }) => Number(state === wanted)));
+  const successes = each(({ succeededAt = 0 }) => succeededAt);
+  scrape.gauge('task_failing', 'Whether a background task is failing.', failing);
+  scrape.gauge('task_held', 'Whether a background task may not run now.', held);
+  scrape.gauge('task_last_success_timestamp_seconds', 'When a background task last succeeded in this daemon, or 0.', successes);
+}
+
 export function addActivityMetrics(scrape: Scrape, sources: MetricsSources): void {
   addJobs(scrape, sources);
+  addTasks(scrape, sources);
   addDiskTraffic(scrape, sources);
   addMount(scrape, sources);
   addS3(scrape, sources);

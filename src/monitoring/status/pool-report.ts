@@ -61,10 +61,6 @@ export interface ReportOptions {
   readonly snapshots?: SnapshotsStatus | undefined;
   readonly copies?: CopiesReporter | undefined;
   readonly targets?: readonly TargetReport[] | undefined;
-  /** Why the last round of the snapshot schedule failed. */
-  readonly scheduleFailure?: OperatingError | undefined;
-  readonly moveFailure?: OperatingError | undefined;
-  readonly lifecycleFailure?: OperatingError | undefined;
   /** The directory on this machine that holds the working replica. */
   readonly stateFolder?: string;
   /** The operator asked for a read-only mount. */
@@ -162,7 +158,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     replicas: copies?.replicas ?? null,
     targets: options.targets ?? null,
     encrypted: pool.keySlots !== undefined,
-    recovery_undecided: pool.undecided,
+    recovery_undecided: pool.namespace.gate.undecided,
     audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
 }
@@ -186,8 +182,10 @@ async function copiesAndTroubles(
   options: ReportOptions,
 ): Promise<{ copies?: CopiesReport | undefined; troubles: StatusReport['troubles'] }> {
   const copies = await options.copies?.reports().catch(asOperatingError);
-  if (!(copies instanceof OperatingError)) return { copies, troubles: troublesOf(options) };
-  return { troubles: [...troublesOf(options), { service: 'reading the backups', code: copies.code, message: copies.message }] };
+  const failing = options.pool.namespace.tasks.failing();
+  if (copies instanceof OperatingError) failing.push({ service: 'reading the backups', error: copies });
+  const troubles = failing.map(({ service, error: { code, message } }) => ({ service, code, message }));
+  return { copies: copies instanceof OperatingError ? undefined : copies, troubles };
 }
 
 /** @param sharesDevices the status already says that some disks are on one device */
@@ -217,20 +215,6 @@ function copyNotes(copies: CopiesReport | undefined, pool: string): string[] {
     ...(backup.overdue ? [overdueText(backup, systemClock.now().seconds)] : []),
     ...backupWarnings(backup, pool),
   ]);
-}
-
-function troublesOf(options: ReportOptions): StatusReport['troubles'] {
-  const { log, services, sealing } = options.pool;
-  const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
-  if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
-  if (options.moveFailure !== undefined) schedule.push({ service: 'the move of a bucket', error: options.moveFailure });
-  if (sealing?.trouble !== undefined) schedule.push({ service: 'the protection of secrets', error: sealing.trouble });
-  if (log.external?.trouble !== undefined) schedule.push({ service: 'the checkpoint of the index', error: log.external.trouble });
-  return [...(services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
-    service,
-    code: error.code,
-    message: error.message,
-  }));
 }
 
 function failureText({ message, path, hint }: OperatingError): string {
@@ -427,7 +411,7 @@ function notes(
     found.push(
       `The audit log has dropped ${plural(audit.dropped, 'line')} since the daemon started. The system disk was full, slow or failing.`,
     );
-  if (pool.undecided)
+  if (pool.namespace.gate.undecided)
     found.push(
       'The index was restored from an earlier state, and may lack newer files, locks and holds. No data from before that is freed, and ' +
         `nothing expires, until you accept it. If nothing is missing, ${pool.log.external === undefined ? 'unmount the pool' : 'stop all nodes'} and run "ostraka recover --discard-unknown".`,
@@ -436,6 +420,8 @@ function notes(
     found.push(
       'Recovery kept data that belongs to no file. If no files are missing, unmount the pool and delete it with "ostraka recover --discard-unknown".',
     );
+  const doubt = pool.namespace.metadataStore.clockWatch.doubt();
+  if (doubt !== undefined) found.push(`The date is in doubt: ${failureText(doubt)}`);
   found.push(...drainMessages(pool, emptied));
   return found;
 }

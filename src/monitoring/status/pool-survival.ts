@@ -45,7 +45,7 @@ export class PoolSurvival {
     this.#isOnOneDevice = data.length > 1 && evidence.shared.some((group) => data.every(({ number }) => group.includes(number)));
     this.#domains = new FailureDomains([...members, { number: SYSTEM_DISK, zone: undefined }], this.#isOnOneDevice ? [] : evidence.shared);
     // In any other pool, every blob was written with the one code that the pool has ever had.
-    const needsCount = features.has('classes') || features.has('loans') || pool.undecided;
+    const needsCount = features.has('classes') || features.has('loans') || pool.namespace.gate.undecided;
     this.#isKnown = evidence.borrowedLack !== undefined && (!needsCount || evidence.counted !== undefined);
   }
 

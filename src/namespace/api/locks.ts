@@ -48,6 +48,9 @@ export class LockError extends OperatingError {
   }
 }
 
+/** A time by which a lock may end. It comes from `ClockWatch`, so that no caller judges a lock by a clock that is in doubt. */
+export type TrustedMs = 0 | (number & { readonly isTrusted: true });
+
 export const toMs = ({ seconds, nanoseconds }: Time): number => seconds * 1000 + Math.floor(nanoseconds / 1e6);
 
 /** Returns the end of the retention that locks the file itself, or 0. See INODE_SOFT_RETENTION. */
@@ -75,7 +78,7 @@ function retained({ mode, untilMs }: Retention): string {
 }
 
 /** Returns what keeps the inode from being removed, such as "is under a legal hold", or undefined if nothing does. */
-export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = false): string | undefined {
+export function protectionOf(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): string | undefined {
   if (!hasLock(row) || row.links === 0) return undefined;
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
   if (retention !== undefined && fileLockedUntilMs(row) > nowMs && !(bypassGovernance && retention.mode === 'governance'))
@@ -86,7 +89,7 @@ export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = fa
 }
 
 /** Returns true if a lock forbids even appending to the file. */
-export function isSealed(row: InodeRow, nowMs: number): boolean {
+export function isSealed(row: InodeRow, nowMs: TrustedMs): boolean {
   return row.links > 0 && (fileLockedUntilMs(row) > nowMs || (row.flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE)) !== 0);
 }
 
@@ -94,13 +97,13 @@ export function isSealed(row: InodeRow, nowMs: number): boolean {
 export const onlyLosesSetIds = (old: number, mode: number): boolean => (mode & ~old) === 0 && ((old ^ mode) & ~(S_ISUID | S_ISGID)) === 0;
 
 /** @throws LockError unless the inode may be removed or replaced */
-export function checkRemovable(row: InodeRow, nowMs: number, bypassGovernance = false): void {
+export function checkRemovable(row: InodeRow, nowMs: TrustedMs, bypassGovernance = false): void {
   const protection = protectionOf(row, nowMs, bypassGovernance);
   if (protection !== undefined) throw new LockError(`the file ${protection}`);
 }
 
 /** @throws LockError unless S3's rules allow `next` to replace `old` */
-export function checkRetention(old: Retention | undefined, next: Retention | undefined, nowMs: number, bypassGovernance: boolean): void {
+export function checkRetention(old: Retention | undefined, next: Retention | undefined, nowMs: TrustedMs, bypassGovernance: boolean): void {
   if (old === undefined || old.untilMs <= nowMs) return;
   if (next?.mode === old.mode && next.untilMs >= old.untilMs) return;
   if (old.mode === 'compliance') throw new LockError(`the file ${retained(old)}, which can only be extended`);
@@ -111,7 +114,7 @@ export function checkRetention(old: Retention | undefined, next: Retention | und
  * Returns the row with the changed lock, or the same row if nothing changes.
  * @throws LockError
  */
-export function withLock(row: InodeRow, change: LockChange, nowMs: number): InodeRow {
+export function withLock(row: InodeRow, change: LockChange, nowMs: TrustedMs): InodeRow {
   const old = lockOf(row);
   const retention = change.retention === undefined ? old.retention : (change.retention ?? undefined);
   checkRetention(old.retention, retention, nowMs, change.bypassGovernance === true);

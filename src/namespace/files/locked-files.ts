@@ -13,7 +13,7 @@ import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { sameTime } from '../api/file-clock.js';
-import { checkRemovable, hasLock, isSealed, LockError, lockOf, onlyLosesSetIds, protectionOf, toMs } from '../api/locks.js';
+import { checkRemovable, hasLock, isSealed, LockError, lockOf, onlyLosesSetIds, protectionOf, type TrustedMs } from '../api/locks.js';
 import { appends, isDirectory, opensForWrite, PERMISSION_BITS, truncatesOnOpen } from '../api/modes.js';
 import type { AttributeChange, Caller, Handle, Ino } from '../api/namespace.js';
 import type { ActiveInode, OpenFile } from '../inodes/active-inode.js';
@@ -56,8 +56,8 @@ export class LockedFiles {
     this.#options = options;
   }
 
-  get #nowMs(): number {
-    return toMs(this.#options.clock.now());
+  get #nowMs(): TrustedMs {
+    return this.#options.metadataStore.clockWatch.trustedMs;
   }
 
   /** @throws LockError unless the lock allows changes, or `isAppend` is true and it allows appending */

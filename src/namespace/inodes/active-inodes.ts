@@ -7,12 +7,13 @@
  *      └──────last name gone, not open─────────────────────────▲
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
-import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import { NumberMap } from '../../base/data/number-map.js';
+import { type Supervisor, tryEach } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow, ROOT_INO, UNCHARGED } from '../../index/schema/inode-row.js';
 import { orphanKey, packableKey, symlinkKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import type { Background } from '../../base/async/background.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { dropContent, dropXattrs } from '../content/content.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -31,17 +32,20 @@ export class ActiveInodes {
   readonly #lookups = new LookupCounts();
   readonly #ghosts = new Map<Ino, InodeRow>();
   readonly #unsaved: Unsaved;
-  readonly #background: Background;
+  readonly #removal: Task;
+  readonly #tasks: Supervisor;
   /** Unlinked, unused inodes whose removal the index refused. Each successful removal retries the next of them. */
   readonly #left = new Set<ActiveInode>();
   /** The kernel may know inodes below this number from an earlier daemon, whose lookup counts are gone. */
   #inheritedEnd = 0;
 
-  constructor(metadataStore: MetadataStore, epoch: number, unsaved: Unsaved, background: Background) {
+  constructor(metadataStore: MetadataStore, epoch: number, unsaved: Unsaved, tasks: Supervisor) {
     this.#metadataStore = metadataStore;
     this.#epoch = epoch;
     this.#unsaved = unsaved;
-    this.#background = background;
+    this.#tasks = tasks;
+    const step = (): Promise<void> => tryEach(this.#left, (active) => this.settle(active));
+    this.#removal = tasks.add({ name: 'unlinked-files', what: 'removal of unlinked files', effect: 'writes', step });
     metadataStore.onInode = (ino, row) => {
       const active = this.#activeInodes.get(ino);
       if (active !== undefined && row !== undefined) active.row = row;
@@ -209,7 +213,7 @@ export class ActiveInodes {
     change.count(-1, 0);
     change.onCommit(() => {
       if (ino < this.#inheritedEnd || this.#lookups.has(ino)) this.#ghosts.set(ino, changedInode(row, { links: 0 }));
-      if (this.#left.size > 0) this.#removeNextLeft();
+      this.#removal.retry();
     });
     return when(dropContent(change, row), () =>
       (row.flags & INODE_HAS_XATTRS) === 0 ? undefined : dropXattrs(change, ino).then(() => undefined),
@@ -227,7 +231,7 @@ export class ActiveInodes {
   /** Works like `settle`, in the background. */
   settleLater(active: ActiveInode): void {
     const settled = this.settle(active);
-    if (settled !== undefined) this.#background.run(`removal of inode ${active.ino}`, settled);
+    if (settled !== undefined) this.#tasks.track(settled);
   }
 
   async #removeUnlinked(active: ActiveInode): Promise<void> {
@@ -241,17 +245,9 @@ export class ActiveInodes {
         });
       });
     } catch (error) {
-      // A damaged row is not retried; `check` repairs it.
-      if (asOperatingError(error).code !== 'EIO') this.#left.add(active);
+      if (!this.#left.has(active)) this.#removal.fail(error);
+      this.#left.add(active);
       throw error;
     }
-  }
-
-  /** Retries one removal. If it succeeds, it triggers the next. */
-  #removeNextLeft(): void {
-    const [active] = this.#left;
-    if (active === undefined) return;
-    this.#left.delete(active);
-    this.settleLater(active);
   }
 }

@@ -7,15 +7,15 @@
  *
  * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob that lacks shards.
  */
-import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { BACKGROUND_INTERVAL_MS, INDEX_WAITERS_MAX } from '../../base/limits.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { decodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey } from '../../index/schema/tables.js';
-import type { Background } from '../../base/async/background.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
 import type { Pins } from '../../base/data/pins.js';
 import type { KeptBlobs } from '../content/kept-blobs.js';
 import type { BlobWriter } from '../content/blob-writer.js';
@@ -42,9 +42,6 @@ import { BlobRewriter } from './blob-rewriter.js';
 import { PackQueue, type Pack } from './pack-queue.js';
 import { SavedQueue } from './saved-queue.js';
 
-/** A failed round is retried after this time. A full pool refuses packs until data is deleted. */
-const RETRY_MS = 60_000;
-
 export interface PackerOptions {
   readonly metadataStore: MetadataStore;
   readonly storage: Storage;
@@ -52,7 +49,7 @@ export interface PackerOptions {
   readonly kept: KeptBlobs;
   readonly activeInodes: ActiveInodes;
   readonly clock: Clock;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly epoch: number;
   readonly newWriteBackId: () => number;
   readonly pins: Pins;
@@ -72,12 +69,10 @@ export class Packer {
   #waitingBytes = 1;
   #lastMs: number;
   #repackedMs: number;
-  /** When the last round began, if it has not succeeded. */
-  #failedMs: number | undefined;
-  #timer: Cancel | undefined;
   readonly #mutex = new Mutex(INDEX_WAITERS_MAX);
   #running = false;
-  #stopped = false;
+  readonly #packing: Task;
+  readonly #repacking: Task;
 
   constructor(options: PackerOptions) {
     this.#options = options;
@@ -100,6 +95,20 @@ export class Packer {
       stopped: () => this.#stopped || !options.storage.storesInFull,
       between: () => this.#keepUp(),
     });
+    const periodic = { effect: 'writes', everyMs: BACKGROUND_INTERVAL_MS } as const;
+    this.#packing = options.tasks.add({
+      ...periodic,
+      name: 'packing',
+      what: 'packing of small files',
+      step: (isRetry) => this.#pack(isRetry),
+    });
+    this.#repacking = options.tasks.add({
+      ...periodic,
+      name: 'repacking',
+      what: 'repacking',
+      retry: { firstMs: REPACK_INTERVAL_MS, maxMs: REPACK_BUSY_INTERVAL_MS },
+      step: async (isRetry) => (isRetry || (!this.#running && this.#repackDue())) && this.repackAll(),
+    });
     // References dropped before this start were not counted.
     options.metadataStore.partialDrops = Infinity;
     options.metadataStore.onContent = (ino) => {
@@ -108,25 +117,25 @@ export class Packer {
   }
 
   start(): void {
-    this.#timer = repeatEvery(this.#options.clock, BACKGROUND_INTERVAL_MS, () => {
-      if (!this.#stopped && !this.#running) this.#begin();
-    });
+    this.#packing.start();
+    this.#repacking.start();
   }
 
-  /** Starts the most urgent work. */
-  #begin(): void {
-    const { clock, storage, background } = this.#options;
-    const now = clock.monotonicMs();
-    const idle = now - this.#lastMs >= PACK_IDLE_MS;
-    if (this.#failedMs !== undefined && now - this.#failedMs >= RETRY_MS) this.#waitingBytes ||= 1;
-    if (idle && this.#fresh.bytes >= storage.smallBytesMax) this.#packFresh(storage.smallBytesMax);
-    else if (this.#waitingBytes >= (idle ? 1 : PACK_WAITING_BYTES_MIN)) this.#packQueue();
-    else if (this.#repackDue(idle)) background.run('repacking', this.repackAll());
+  get #stopped(): boolean {
+    return this.#packing.stopped;
   }
 
-  stop(): void {
-    this.#stopped = true;
-    this.#timer?.();
+  /** True if no small data was written recently. */
+  get #isIdle(): boolean {
+    return this.#options.clock.monotonicMs() - this.#lastMs >= PACK_IDLE_MS;
+  }
+
+  async #pack(isRetry: boolean): Promise<void> {
+    if (isRetry) return this.packAll();
+    if (this.#running) return;
+    const bytesMin = this.#isIdle ? this.#options.storage.smallBytesMax : this.#packBytesMax;
+    if (this.#fresh.bytes >= bytesMin) await this.#alone(() => this.#packWaiting(bytesMin));
+    else if (this.#waitingBytes >= (this.#isIdle ? 1 : PACK_WAITING_BYTES_MIN) && !this.#waitsForDisks) await this.packAll();
   }
 
   /** Records committed inline bytes that could be packed. With `file`, the caller must be an `onCommit` effect. */
@@ -137,8 +146,7 @@ export class Packer {
     if (!isFresh) this.#waitingBytes += bytes;
     if (this.#running || this.#stopped) return;
     // Packing starts at once, because the durable replicas never see rows that are replaced soon enough.
-    if (isFresh && this.#fresh.bytes >= this.#packBytesMax) this.#packFresh(this.#packBytesMax);
-    else if (this.#waitingBytes >= PACK_WAITING_BYTES_MIN) this.#packQueue();
+    if (this.#fresh.bytes >= this.#packBytesMax || this.#waitingBytes >= PACK_WAITING_BYTES_MIN) this.#packing.run();
   }
 
   /** Records the offsets at which a commit wrote inline extents. The caller must be an `onCommit` effect. */
@@ -154,37 +162,17 @@ export class Packer {
 
   /** Runs one round at a time. Closing the namespace waits for it. */
   #alone<T>(work: () => Promise<T>): Promise<T> {
-    const running = this.#locked(work);
-    this.#options.background.track(running);
+    const running = this.#mutex.enqueue(() => {
+      this.#running = true;
+      return work().finally(() => (this.#running = false));
+    });
+    this.#options.tasks.track(running);
     return running;
-  }
-
-  async #locked<T>(work: () => Promise<T>): Promise<T> {
-    const locked = this.#mutex.lock();
-    if (locked !== undefined) await locked;
-    this.#running = true;
-    try {
-      return await work();
-    } finally {
-      this.#running = false;
-      this.#mutex.unlock();
-    }
   }
 
   /** True while disks are offline and not too much data waits. */
   get #waitsForDisks(): boolean {
     return !this.#options.storage.storesInFull && this.#waitingBytes < PACK_LACKING_BYTES_MIN;
-  }
-
-  #packFresh(bytesMin: number): void {
-    this.#options.background.run(
-      'packing of new files',
-      this.#alone(() => this.#packWaiting(bytesMin)),
-    );
-  }
-
-  #packQueue(): void {
-    if (!this.#waitsForDisks) this.#options.background.run('packing of small files', this.packAll());
   }
 
   /** Packs from memory while at least `bytesMin` wait there. What cannot be packed now is left to the queue. */
@@ -229,11 +217,7 @@ export class Packer {
 
   /** Packs everything that is worth packing. */
   packAll(): Promise<void> {
-    return this.#alone(async () => {
-      this.#failedMs = this.#options.clock.monotonicMs();
-      await this.#packAll();
-      this.#failedMs = undefined;
-    });
+    return this.#alone(() => this.#packAll());
   }
 
   async #packAll(): Promise<void> {
@@ -289,10 +273,9 @@ export class Packer {
     return stored;
   }
 
-  /** @param idle true if no small data was written recently; otherwise the longer interval applies */
-  #repackDue(idle: boolean): boolean {
+  #repackDue(): boolean {
     const { clock, metadataStore, storage } = this.#options;
-    if (!storage.storesInFull || clock.monotonicMs() - this.#repackedMs < (idle ? REPACK_INTERVAL_MS : REPACK_BUSY_INTERVAL_MS))
+    if (!storage.storesInFull || clock.monotonicMs() - this.#repackedMs < (this.#isIdle ? REPACK_INTERVAL_MS : REPACK_BUSY_INTERVAL_MS))
       return false;
     return metadataStore.partialDrops >= Math.max(REPACK_DROPS_MIN, metadataStore.counters.inodes * REPACK_DROPS_SHARE);
   }

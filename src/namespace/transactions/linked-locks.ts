@@ -18,9 +18,9 @@ import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { decodeInode, hasName, type InodeRow } from '../../index/schema/inode-row.js';
 import { NO_DIRECTORY, NO_END, parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { inodeKey, orderRange, tableRange, TABLES } from '../../index/schema/tables.js';
-import { toMs } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { SEARCHED_DIRECTORIES_MAX } from '../limits.js';
+import type { ClockWatch } from './clock-watch.js';
 import { ownLockUntilMs } from './locked-entries.js';
 
 interface Survey {
@@ -48,11 +48,12 @@ export class LinkedLocks {
   constructor(
     private readonly index: Pick<IndexStore, 'get' | 'scan'>,
     private readonly clock: Pick<Clock, 'now' | 'yield'>,
+    private readonly clockWatch: ClockWatch,
   ) {}
 
   /** Takes the first step of the survey, which is the only one in a pool with few locks. */
   start(): Promise<void> {
-    return this.#advance(this.#survey, toMs(this.clock.now()));
+    return this.#advance(this.#survey, this.clockWatch.trustedMs);
   }
 
   /** Is called at a commit that changes `unrecordedUntilMs` of a file. */
@@ -67,7 +68,7 @@ export class LinkedLocks {
   async below(directory: number, latest = false): Promise<number> {
     const survey = this.#survey;
     if (survey.free.has(directory)) return 0;
-    const nowMs = toMs(this.clock.now());
+    const nowMs = this.clockWatch.trustedMs;
     let foundMs = 0;
     // The walk is depth first, so it holds at most one page of directories for each level.
     const ranges = [orderRange(directory, 0, CHANGE_STEP_ROWS)];

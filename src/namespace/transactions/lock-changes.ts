@@ -1,7 +1,7 @@
 /** Changes locks inside a transaction, and records the exceptions that `lock-guard.ts` grants to that transaction. */
 import type { Time } from '../../base/async/clock.js';
 import { changedInode, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../index/schema/inode-row.js';
-import { toMs, withLock, type LockChange, protectionOf } from '../api/locks.js';
+import { withLock, type LockChange, protectionOf } from '../api/locks.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
 /**
@@ -41,9 +41,9 @@ export function isAllowed(change: MetadataTransaction, ino: number, exception: L
 }
 
 /** Returns true if neither its own lock nor that of its parent forbids the removal of an empty directory. */
-export async function mayRemoveDirectory(change: MetadataTransaction, row: InodeRow, now: Time): Promise<boolean> {
+export async function mayRemoveDirectory(change: MetadataTransaction, row: InodeRow): Promise<boolean> {
   const { flags = 0 } = (await change.inode(row.parent)) ?? {};
-  return protectionOf(row, toMs(now)) === undefined && (flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0;
+  return protectionOf(row, change.clockWatch.trustedMs) === undefined && (flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0;
 }
 
 /**
@@ -53,7 +53,7 @@ export async function mayRemoveDirectory(change: MetadataTransaction, row: Inode
  * @throws LockError if the rules for retention forbid the change
  */
 export function changeLock(change: MetadataTransaction, row: InodeRow, lock: LockChange, now: Time): InodeRow {
-  const locked = withLock(row, lock, toMs(now));
+  const locked = withLock(row, lock, change.clockWatch.trustedMs);
   if (locked === row) return row;
   if (lock.bypassGovernance === true) allowDespiteLock(change, row.ino, 'governance');
   const changed = changedInode(locked, { ctime: now });

@@ -6,7 +6,6 @@
  * A lock counts as it was before the transaction. An inode's ctime, quota and version number may always change.
  */
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
-import type { Clock } from '../../base/async/clock.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_APPEND_ONLY, INODE_HIDDEN, INODE_IMMUTABLE, type InodeRow } from '../../index/schema/inode-row.js';
 import { NO_DIRECTORY } from '../../index/schema/lock-rows.js';
@@ -21,8 +20,8 @@ import {
   lockOf,
   onlyLosesSetIds,
   protectionOf,
-  toMs,
   fileLockedUntilMs,
+  type TrustedMs,
 } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
@@ -43,9 +42,9 @@ interface Committed {
 }
 
 /** Returns the function that judges a finished transaction. That throws a LockError to refuse it. */
-export function lockGuard(committed: Committed, linked: LinkedLocks, clock: Pick<Clock, 'now'>): InstalledHooks['guardLocks'] {
+export function lockGuard(committed: Committed, linked: LinkedLocks): InstalledHooks['guardLocks'] {
   return (change) => {
-    if (!isExempt(change, 'repair')) return new Judgement(change, committed, linked, toMs(clock.now())).run();
+    if (!isExempt(change, 'repair')) return new Judgement(change, committed, linked, change.clockWatch.trustedMs).run();
     change.onCommit(() => linked.changed());
   };
 }
@@ -60,7 +59,7 @@ class Judgement {
     private readonly change: MetadataTransaction,
     private readonly committed: Committed,
     private readonly linked: LinkedLocks,
-    private readonly nowMs: number,
+    private readonly nowMs: TrustedMs,
   ) {}
 
   /** It waits for nothing unless the transaction touches a lock or removes the name of a directory. */

@@ -15,7 +15,7 @@ import {
 import type { LockedEntry } from '../../index/schema/lock-rows.js';
 import { lastLockedEntryRange, lockedEntryKey, NO_DIRECTORY, NO_END, parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import { LockError, fileLockedUntilMs } from '../api/locks.js';
+import { LockError, fileLockedUntilMs, type TrustedMs } from '../api/locks.js';
 import { isDirectory } from '../api/modes.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
@@ -27,7 +27,7 @@ export function lockedBelowUntilMs(from: Scanner, directory: number): Awaitable<
 }
 
 /** @throws LockError if a lock below the directory is in force */
-export function checkNothingLockedBelow(from: Scanner, directory: number, nowMs: number): Awaitable<void> {
+export function checkNothingLockedBelow(from: Scanner, directory: number, nowMs: TrustedMs): Awaitable<void> {
   return when(lockedBelowUntilMs(from, directory), (untilMs) => {
     if (untilMs > nowMs) throw new LockError('the directory holds locked files');
   });

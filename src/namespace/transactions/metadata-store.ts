@@ -31,6 +31,7 @@ import type { Storage } from '../../storage/api/storage.js';
 import { isDirectory } from '../api/modes.js';
 import { INODE_CACHE_MAX, QUOTAS_MAX } from '../limits.js';
 import { ClassSet } from './class-set.js';
+import { ClockWatch } from './clock-watch.js';
 import { runHooks, type InstalledHooks } from './hooks.js';
 import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
@@ -52,6 +53,7 @@ export class MetadataStore {
   readonly locations: Locations;
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
+  readonly clockWatch: ClockWatch;
   readonly mirrors: MirrorSet = new MirrorSet(this);
   readonly splitBuckets: SplitBuckets = new SplitBuckets(this);
   /** The committed buckets, by their directories. The object store maintains them. */
@@ -91,8 +93,9 @@ export class MetadataStore {
   readonly #storage: Storage;
   readonly #log: Log;
 
-  constructor(index: IndexStore, storage: Storage, log: Log) {
+  constructor(index: IndexStore, storage: Storage, log: Log, clock: Clock) {
     this.index = index;
+    this.clockWatch = new ClockWatch(clock, index);
     this.snapshots = new SnapshotSet(index);
     this.classes = new ClassSet(storage);
     this.#storage = storage;
@@ -109,6 +112,7 @@ export class MetadataStore {
     this.changesMin = (await restoredEpoch(this.index)) * CHANGES_PER_EPOCH;
     const snapshotDamage = await this.snapshots.load();
     const classDamage = await this.classes.load(this.index);
+    await this.clockWatch.load();
     const mirrorDamage = await this.mirrors.load(this.index);
     const ownerDamage = await this.ownerQuotas.load(this.index);
     const row = await this.index.get(countersKey());

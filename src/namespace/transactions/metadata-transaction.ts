@@ -43,6 +43,7 @@ import { encodeLocation } from '../../storage/format/location-codec.js';
 import { hasLock } from '../api/locks.js';
 import type { ClassSet } from './class-set.js';
 import { ClassWatch } from './class-watch.js';
+import type { ClockWatch } from './clock-watch.js';
 import { KeyReports } from './key-reports.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { OwnerQuotaChange, type OwnerQuotas } from './owner-quotas.js';
@@ -93,6 +94,7 @@ export interface CommittedState {
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
+  readonly clockWatch: ClockWatch;
   readonly mirrors: MirrorSet;
   readonly hasReadOnlyTrees: boolean;
   readonly countsChanges: boolean;
@@ -121,6 +123,7 @@ export class MetadataTransaction implements Transaction {
   readonly ownerQuotas: OwnerQuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
+  readonly clockWatch: ClockWatch;
   readonly mirrors: MirrorSet;
   /** The same for `mirror-guard.ts`, which runs only if the pool has a mirror or a split bucket. */
   readonly mirrorKeys: WrittenKey[] | undefined;
@@ -149,6 +152,7 @@ export class MetadataTransaction implements Transaction {
     this.quotas = new QuotaChange(metadataStore.quotas);
     this.ownerQuotas = new OwnerQuotaChange(metadataStore.ownerQuotas, metadataStore.recordsWriters);
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
+    this.clockWatch = metadataStore.clockWatch;
     this.mirrors = metadataStore.mirrors;
     this.reports = metadataStore.hasOutbox ? new KeyReports() : undefined;
     this.mirrorKeys = metadataStore.hasReadOnlyTrees ? [] : undefined;

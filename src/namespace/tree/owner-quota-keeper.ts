@@ -6,10 +6,11 @@
  * An object may have no writer, because the pool did not record writers yet, or because it was migrated into a bucket without an owner. The
  * count for an S3 user makes that user the writer of such objects in the user's own buckets.
  */
-import type { Background } from '../../base/async/background.js';
 import type { Clock } from '../../base/async/clock.js';
 import { orElse, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { changedInode, decodeInode, hasName, type InodeRow } from '../../index/schema/inode-row.js';
 import { isOwnerId, type OwnerId } from '../../index/schema/quota-row.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
@@ -23,7 +24,7 @@ import { limitOf, type QuotaLimits } from './quota-keeper.js';
 export interface OwnerQuotaKeeperOptions {
   readonly metadataStore: MetadataStore;
   readonly clock: Pick<Clock, 'yield'>;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
   /** Runs a transaction that needs the feature `owner-quotas`, and waits until it is durable. */
   readonly transact: <T>(body: (change: MetadataTransaction) => Promise<T>) => Promise<T>;
@@ -38,20 +39,21 @@ async function directoryOf(change: MetadataTransaction, row: InodeRow): Promise<
 }
 
 export class OwnerQuotaKeeper {
-  #working: Promise<void> | undefined;
+  readonly #task: Task;
 
-  constructor(private readonly options: OwnerQuotaKeeperOptions) {}
+  constructor(private readonly options: OwnerQuotaKeeperOptions) {
+    const what = 'counting the usage of owners';
+    this.#task = options.tasks.add({ name: 'owner-quota-count', what, effect: 'writes', step: () => this.#work() });
+  }
 
   /** Continues any unfinished counting in the background. */
   resume(): void {
-    if (this.#working !== undefined || this.#counting().length === 0) return;
-    this.#working = this.#work();
-    this.options.background.run('counting the usage of owners', this.#working);
+    if (this.#counting().length > 0) this.#task.run();
   }
 
   /** Resolves when nothing is being counted. */
   async settled(): Promise<void> {
-    await this.#working;
+    await this.#task.settled();
   }
 
   /**
@@ -90,12 +92,8 @@ export class OwnerQuotaKeeper {
 
   async #work(): Promise<void> {
     const { metadataStore, clock, stopped } = this.options;
-    try {
-      for (await clock.yield(); !stopped() && this.#counting().length > 0; await clock.yield())
-        await metadataStore.change((change) => this.#step(change));
-    } finally {
-      this.#working = undefined;
-    }
+    for (await clock.yield(); !stopped() && this.#counting().length > 0; await clock.yield())
+      await metadataStore.change((change) => this.#step(change));
   }
 
   /** Counts one batch of inodes. A quota that is behind catches up with the others, and one pass then serves them all. */

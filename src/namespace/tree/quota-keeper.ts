@@ -12,6 +12,8 @@
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { Row } from '../../index/api/index-store.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { changedInode, decodeInode } from '../../index/schema/inode-row.js';
@@ -28,7 +30,6 @@ import {
   TABLES,
 } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
-import type { Background } from '../../base/async/background.js';
 import { refuse } from '../../base/errors.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -47,7 +48,7 @@ export interface QuotaLimits {
 export interface QuotaKeeperOptions {
   readonly metadataStore: MetadataStore;
   readonly clock: Pick<Clock, 'yield'>;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
   /** Assigns the parts of multipart uploads to their quotas. It follows all counting, and each start of the pool. */
   readonly assignParts: () => Promise<void>;
@@ -61,27 +62,23 @@ export const limitOf = (asked: number | null | undefined, before: number | undef
 
 export class QuotaKeeper {
   readonly #options: QuotaKeeperOptions;
-  #working: Promise<void> | undefined;
+  readonly #task: Task;
   /** The quotas whose marks are being removed. None of them may be set again until that has ended. */
   #sweeping: ReadonlySet<number> = new Set();
-  /** True if a quota was set or cleared since the work began. */
-  #again = false;
 
   constructor(options: QuotaKeeperOptions) {
     this.#options = options;
+    this.#task = options.tasks.add({ name: 'quota-count', what: 'counting quota usage', effect: 'writes', step: () => this.#work() });
   }
 
   /** Continues any unfinished counting or clearing in the background. */
   resume(): void {
-    this.#again = true;
-    if (this.#working !== undefined) return;
-    this.#working = this.#workAll();
-    this.#options.background.run('counting quota usage', this.#working);
+    this.#task.run();
   }
 
   /** Resolves when nothing is being counted or cleared. */
   async settled(): Promise<void> {
-    await this.#working;
+    await this.#task.settled();
   }
 
   /**
@@ -110,17 +107,6 @@ export class QuotaKeeper {
   async clear(ino: Ino): Promise<void> {
     await this.#options.metadataStore.change((change) => clearStep(change, ino));
     this.resume();
-  }
-
-  async #workAll(): Promise<void> {
-    try {
-      while (this.#again && !this.#options.stopped()) {
-        this.#again = false;
-        await this.#work();
-      }
-    } finally {
-      this.#working = undefined;
-    }
   }
 
   async #work(): Promise<void> {

@@ -4,7 +4,7 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Semaphore } from '../../base/async/semaphore.js';
-import type { Background } from '../../base/async/background.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Budget } from '../inodes/budget.js';
 import type { Committer } from './commits.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
@@ -20,7 +20,7 @@ export class CommitScheduler {
   readonly #writeBack: WriteBack;
   readonly #committer: Committer;
   readonly #budget: Budget;
-  readonly #background: Background;
+  readonly #tasks: Supervisor;
   readonly #clock: Clock;
   readonly #settings: Pick<NamespaceSettings, 'commitIntervalMs'>;
   readonly #slots = new Semaphore(COMMITS_IN_FLIGHT_MAX);
@@ -37,14 +37,14 @@ export class CommitScheduler {
     writeBack: WriteBack,
     committer: Committer,
     budget: Budget,
-    background: Background,
+    tasks: Supervisor,
     clock: Clock,
     settings: Pick<NamespaceSettings, 'commitIntervalMs'>,
   ) {
     this.#writeBack = writeBack;
     this.#committer = committer;
     this.#budget = budget;
-    this.#background = background;
+    this.#tasks = tasks;
     this.#clock = clock;
     this.#settings = settings;
     budget.relieve = () => {
@@ -81,11 +81,7 @@ export class CommitScheduler {
       else if (!this.#due.has(active)) due.push(active);
     }
     for (const active of due) this.#due.add(active);
-    if (due.length > 0)
-      this.#background.run(
-        'periodic commit of open files',
-        aFewAtOnce(due, (active) => this.#commitDue(active)),
-      );
+    if (due.length > 0) void this.#tasks.finish(() => aFewAtOnce(due, (active) => this.#commitDue(active)));
     if (oldestMs < Infinity) this.#arm(Math.max(1, oldestMs + intervalMs - now));
     else if (this.#writeBack.dirty.size > 0) this.#arm(intervalMs);
   }
@@ -129,8 +125,7 @@ export class CommitScheduler {
     if (this.#due.has(active)) return;
     this.#due.add(active);
     // The commit must not start synchronously, because the writer that filled the memory is still using its write buffer.
-    const later = Promise.resolve().then(() => this.#commitDue(active));
-    this.#background.run(`commit of inode ${active.ino}`, later);
+    void this.#tasks.finish(() => Promise.resolve().then(() => this.#commitDue(active)));
   }
 }
 

@@ -16,9 +16,9 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { must } from '../../base/assert.js';
 import { NumberMap } from '../../base/data/number-map.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
-import type { Background } from '../../base/async/background.js';
 import type { Log } from '../../base/log.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import type { BlobWriter } from '../content/blob-writer.js';
@@ -49,7 +49,7 @@ export interface WriteBackOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly epoch: number;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly onInvalidate: (ino: Ino) => void;
   readonly unsaved: Unsaved;
 }
@@ -302,7 +302,7 @@ export class WriteBack {
       this.#memory.budget.left(chunk.bytes);
       this.#memory.release(chunk);
     });
-    this.#options.background.track(chunk.settled);
+    this.#options.tasks.track(chunk.settled);
   }
 
   async #store(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): Promise<void> {
@@ -421,9 +421,9 @@ export class WriteBack {
       this.#options.unsaved.ended(writeBuffer);
       writeBuffer.close();
     }
-    const { metadataStore, clock, background } = this.#options;
-    if (writeBuffer.writeBackId !== undefined)
-      background.run(`abort of write-back ${writeBuffer.writeBackId}`, abortWriteBack(metadataStore, writeBuffer.writeBackId, clock));
+    const { metadataStore, clock, tasks } = this.#options;
+    const { writeBackId } = writeBuffer;
+    if (writeBackId !== undefined) void tasks.finish(() => abortWriteBack(metadataStore, writeBackId, clock));
   }
 }
 

@@ -170,7 +170,7 @@ export class PartitionFront implements RestOfCluster {
     }
     const askUsage = (partition: number): Promise<PartitionUsage> => this.#caller.call(partition, 'usage', undefined);
     this.#stopFollowingUsage = followUsage(store.ownerQuotas, systemClock, () => this.#others, askUsage);
-    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts), log);
+    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts));
   }
 
   /** Lends and borrows blobs. It precedes `attach`. @param name that of the cluster @throws OperatingError */

@@ -3,7 +3,6 @@ import type { Socket } from 'node:net';
 import type { WholeCluster } from '../../admin/api/host.js';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { callsOver, serveCalls, type CallServer, type Calling } from '../../cluster/partitions/calls.js';
 import type { Peers } from '../../cluster/peers/peers.js';
@@ -26,7 +25,6 @@ const CALL_MS = DELIVERY_TIMEOUT_MS + 10_000;
 interface Options extends RecordsOptions {
   readonly kv: KeyValueStore;
   readonly peers: Peers;
-  readonly log: Log;
 }
 
 interface Gathered<T> {
@@ -42,9 +40,9 @@ export class WholeClusterService implements WholeCluster {
 
   /** Offers this node's records to the others. @throws OperatingError */
   async start(): Promise<void> {
-    const { folders, cluster, log } = this.options;
+    const { folders, cluster } = this.options;
     const path = serviceSocket(partitionFolders(folders), cluster.name, RECORDS_SERVICE);
-    this.#server = await serveCalls(path, nodeRecords(this.options, this.#stopping.signal), log);
+    this.#server = await serveCalls(path, nodeRecords(this.options, this.#stopping.signal));
   }
 
   async stop(): Promise<void> {

@@ -7,7 +7,7 @@ import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { encodeSetting, featureKey } from '../../index/schema/pool-rows.js';
 import { orderRange, parseOrderKey } from '../../index/schema/tables.js';
-import { hasLock, LockError, lockOf, toMs, withLock, type LockChange, addsLock } from '../../namespace/api/locks.js';
+import { hasLock, LockError, lockOf, withLock, type LockChange, addsLock } from '../../namespace/api/locks.js';
 import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
@@ -140,9 +140,9 @@ export class Locker {
   }
 
   async #setOne(ino: Ino, given: Place | undefined, lock: LockChange, run: Run, flush: FlushKernel | undefined): Promise<Outcome> {
-    const { metadataStore, clock } = this.#options;
+    const { metadataStore } = this.#options;
     const row = (await metadataStore.inode(ino)) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
-    const locked = withLock(row, lock, toMs(clock.now()));
+    const locked = withLock(row, lock, metadataStore.clockWatch.trustedMs);
     // A request that changes nothing must not give the pool the feature, which earlier releases refuse.
     if (locked === row && !hasLock(row)) return 'unchanged';
     const place = given ?? (hasLock(locked) ? await this.#names.placeOf(row) : undefined);
@@ -159,7 +159,7 @@ export class Locker {
     run: Run,
     flush: FlushKernel | undefined,
   ): Promise<Outcome[]> {
-    const { metadataStore, lockedFiles, writeBack, clock } = this.#options;
+    const { metadataStore, lockedFiles, writeBack } = this.#options;
     const adds = addsLock(lock);
     if (!adds && !metadataStore.hasLocks) return targets.map(() => 'unchanged');
     // Lifting a lock must work on a full pool, so that files can be deleted.
@@ -171,7 +171,7 @@ export class Locker {
     });
     for (const [at, target] of targets.entries()) {
       if (outcomes[at] !== 'busy') continue;
-      const locked = (row: InodeRow): InodeRow => withLock(row, inTree ? forTree(row, lock) : lock, toMs(clock.now()));
+      const locked = (row: InodeRow): InodeRow => withLock(row, inTree ? forTree(row, lock) : lock, metadataStore.clockWatch.trustedMs);
       const commit = (): Promise<Outcome> => run((change, now) => apply(change, target, lock, inTree, now, false));
       outcomes[at] = await lockedFiles.whileLocking(target.ino, locked, flush, commit);
     }
@@ -192,7 +192,7 @@ async function apply(
   if (row === undefined) return 'gone';
   const wanted = inTree ? forTree(row, lock) : lock;
   try {
-    if (withLock(row, wanted, toMs(now)) === row) return 'unchanged';
+    if (withLock(row, wanted, change.clockWatch.trustedMs) === row) return 'unchanged';
   } catch (error) {
     if (error instanceof LockError) return error;
     throw error;

@@ -9,8 +9,6 @@ export const RULE_ID_CHARS_MAX = 255;
 export const LISTENERS_MAX = 256;
 /** A closed file gets its event within this time. Files that are closed meanwhile share one transaction. */
 export const SWEEP_MS = 50;
-/** The pause after a sweep that the index has refused. */
-export const SWEEP_RETRY_MS = 5000;
 /** A file that stays open gets its event once it has not changed for this long. */
 export const QUIET_MS = 60_000;
 /** A transaction of the sweep raises events for this many keys, divided by the number of targets. The longest event has 2 KiB. */

@@ -1,8 +1,9 @@
 /** The outbox of one pool. It installs the hook that raises events, and runs the sweep that raises the delayed ones. */
 import type { Awaitable } from '../../base/async/awaitable.js';
-import type { Background } from '../../base/async/background.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, type OperatingError, refuse } from '../../base/errors.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { replicationKey, type TargetRow } from '../../index/schema/outbox-rows.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
@@ -26,7 +27,7 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Emitter, type Listener, readReplication } from './emitter.js';
 import { raiseFileEvents } from './file-events.js';
-import { LISTENERS_MAX, STEP_EVENTS, SWEEP_MS, SWEEP_RETRY_MS } from './limits.js';
+import { LISTENERS_MAX, STEP_EVENTS, SWEEP_MS } from './limits.js';
 import { QueueChange, Queues } from './queues.js';
 import { checkedNotification, checkedReplication, rulesForScan } from './rules.js';
 import { TargetQueues } from './target-queues.js';
@@ -37,7 +38,7 @@ export interface PoolOutboxOptions {
   readonly metadataStore: MetadataStore;
   readonly activeInodes: ActiveInodes;
   readonly clock: Clock;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
   /** The object store is created after the outbox. */
   readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };
@@ -47,20 +48,25 @@ export class PoolOutbox implements Outbox {
   /** What the delivery to the targets uses. */
   readonly delivery: TargetQueues;
   readonly #options: PoolOutboxOptions;
+  readonly #task: Task;
   readonly #queues: Queues;
   readonly #listeners = new Set<Listener>();
   readonly #parts: Parameters<typeof raiseFileEvents>[0];
-  /** It is set from the time that a sweep is planned until that has ended. */
-  #cancelSweep: Cancel | undefined;
 
   constructor(options: PoolOutboxOptions) {
     const { metadataStore, activeInodes, clock, objects } = options;
     const { index } = metadataStore;
     this.#options = options;
+    this.#task = options.tasks.add({
+      name: 'file-events',
+      what: 'raising the events of files',
+      effect: 'writes',
+      step: () => this.#sweep(),
+    });
     this.#queues = new Queues(metadataStore);
     this.delivery = new TargetQueues({ metadataStore, clock, queues: this.#queues, changes: () => objects().changes });
     const before = { inode: metadataStore.inode.bind(metadataStore), get: index.get.bind(index), scan: index.scan.bind(index) };
-    const shared = { metadataStore, activeInodes, clock, before, bucketAt: this.#watchedAt, onAdded: () => this.#planSweep(SWEEP_MS) };
+    const shared = { metadataStore, activeInodes, clock, before, bucketAt: this.#watchedAt, onAdded: () => this.resume() };
     const walks = new Walks(shared);
     this.#parts = { ...shared, walks, written: new WrittenFiles({ ...shared, walks }) };
     metadataStore.hooks.raiseEvents = (change, reports) => this.#finish(change, reports);
@@ -74,13 +80,9 @@ export class PoolOutbox implements Outbox {
     await this.#parts.written.load();
   }
 
-  /** Raises the events that the previous daemon has left. */
+  /** Raises the delayed events soon, also those that the previous daemon has left. */
   resume(): void {
-    this.#planSweep(SWEEP_MS);
-  }
-
-  close(): void {
-    this.#cancelSweep?.();
+    if (this.delayed > 0) this.#task.wake(SWEEP_MS);
   }
 
   /** The written files and the moved directories whose events are in no queue yet. */
@@ -197,29 +199,6 @@ export class PoolOutbox implements Outbox {
     queues.finish();
   }
 
-  #planSweep(delayMs: number): void {
-    const { clock, background, stopped } = this.#options;
-    if (this.#cancelSweep !== undefined || this.delayed === 0 || stopped()) return;
-    this.#cancelSweep = clock.after(delayMs, () => {
-      const swept = this.#sweep();
-      const planNext = (nextMs: number): void => {
-        this.#cancelSweep = undefined;
-        this.#planSweep(nextMs);
-      };
-      background.run(
-        'raising the events of files',
-        swept.then(
-          () => planNext(SWEEP_MS),
-          (error: unknown) => {
-            ignoreFailure(error);
-            planNext(SWEEP_RETRY_MS);
-            throw error;
-          },
-        ),
-      );
-    });
-  }
-
   async #sweep(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
     const { written, walks } = this.#parts;
@@ -246,5 +225,6 @@ export class PoolOutbox implements Outbox {
     }
     const failure = ofFiles ?? ofWalks;
     if (failure !== undefined) throw failure;
+    this.resume();
   }
 }

@@ -3,6 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import type { Pins } from '../../base/data/pins.js';
 import { allSettled, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { LoanCall, LoanPeers } from '../../namespace/api/loans.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
@@ -14,8 +15,10 @@ export interface LoanParts {
   readonly changes: { first(feature: 'loans', body: () => Promise<void>): Promise<void> };
   readonly classes: { recordStandard(): Promise<void> };
   readonly clock: Clock;
+  readonly tasks: Supervisor;
   readonly log: Log;
   readonly readOnly: boolean;
+  readonly stopped: () => boolean;
   readonly epoch: number;
   readonly newWriteBackId: () => number;
   /** @throws OperatingError EROFS */

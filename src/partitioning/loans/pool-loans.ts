@@ -1,9 +1,9 @@
 /** The loans of one partition. It borrows for a move, answers the other partitions, and returns unused loans in the background. */
 import { must } from '../../base/assert.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { Repeater } from '../../base/async/repeat-every.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { asOperatingError, type OperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import type { Task } from '../../base/tasks/task.js';
 import { usedKey } from '../../index/schema/blob-rows.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
 import { stagedBlobKey, writeBackKey } from '../../index/schema/tables.js';
@@ -30,14 +30,14 @@ export class PoolLoans implements Loans {
   readonly #link = new Link();
   readonly #lender: Lender;
   readonly #borrower: Borrower;
-  readonly #repeater: Repeater;
+  #task: Task | undefined;
   readonly #rounds = new Mutex();
   /** The write-backs of holds that could not be released. No hold can begin while that lasts. */
   readonly #unreleased = new Set<number>();
   #pollAtMs = -Infinity;
 
   constructor(private readonly parts: LoanParts) {
-    const { metadataStore, clock, log } = parts;
+    const { metadataStore } = parts;
     const link = this.#link;
     this.#lender = new Lender(parts);
     this.#borrower = new Borrower(parts, link);
@@ -45,7 +45,6 @@ export class PoolLoans implements Loans {
     this.#reads = new BorrowedReads(parts, link);
     this.losses = new Losses(parts, link, this.#borrower);
     const uses = new SharedUses(parts, link);
-    this.#repeater = new Repeater({ clock, log, what: 'the settling of loans', intervalMs: LOAN_ROUND_MS, round: () => this.settle() });
     this.service = {
       origins: async (blobs) => Promise.all(blobs.map((blob) => originOf(parts, link.peers.partition, blob))),
       update: (request) => this.#lender.update(request),
@@ -63,11 +62,6 @@ export class PoolLoans implements Loans {
       sourceOf: (local, loan) => this.#reads.sourceOf(local, loan),
       usesOf: (location) => uses.elsewhere(location),
     };
-  }
-
-  /** Why the last round of the background work failed. */
-  get failure(): OperatingError | undefined {
-    return this.#repeater.failure;
   }
 
   /** Sets the function that is called when the search for stranded records must run again. */
@@ -91,12 +85,14 @@ export class PoolLoans implements Loans {
 
   /** Calls `settle` regularly from now on. */
   start(): void {
-    this.#repeater.start();
+    const what = 'the settling of loans with other partitions';
+    this.#task = this.parts.tasks.add({ name: 'loans', what, effect: 'writes', everyMs: LOAN_ROUND_MS, step: () => this.settle() });
+    this.#task.start();
   }
 
   async close(): Promise<void> {
     this.#link.close();
-    await this.#repeater.stop();
+    await this.#task?.stop();
   }
 
   /** Keeps blobs from being freed or returned. It skips those without a row. If the transaction does not commit, nothing needs closing. */
@@ -119,7 +115,7 @@ export class PoolLoans implements Loans {
   async #release(writeBackId: number): Promise<void> {
     try {
       // The next daemon releases what is held when this one closes.
-      if (!this.#repeater.stopped) await abortWriteBack(this.parts.metadataStore, writeBackId, this.parts.clock);
+      if (!this.parts.stopped()) await abortWriteBack(this.parts.metadataStore, writeBackId, this.parts.clock);
       this.#unreleased.delete(writeBackId);
     } catch (error) {
       asOperatingError(error);

@@ -51,6 +51,7 @@ export async function backupsOf(
 export async function mayBeRetained(parts: RangeParts, bucket: Bucket, span: KeySpan): Promise<boolean> {
   if (bucket.objectLock) return true;
   if (!parts.metadataStore.features.has('locks')) return false;
-  for await (const row of new SpanRows(parts, bucket.directory, span).files()) if (isRetained(row, parts.clock.now())) return true;
+  for await (const row of new SpanRows(parts, bucket.directory, span).files())
+    if (isRetained(row, parts.metadataStore.clockWatch.trustedMs)) return true;
   return false;
 }

@@ -3,6 +3,7 @@ import { must } from '../../base/assert.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { GIVEN_UP, type Extent } from '../../index/schema/extent-row.js';
 import type { Borrowed } from '../../namespace/api/loans.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
@@ -30,6 +31,7 @@ export interface RangeParts {
   readonly packer: Packer;
   readonly xattrs: Xattrs;
   readonly writeBack: Pick<WriteBack, 'room'>;
+  readonly tasks: Supervisor;
   readonly clock: Clock;
   readonly epoch: number;
 }

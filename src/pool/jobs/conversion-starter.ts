@@ -34,8 +34,9 @@ export class ConversionStarter {
     this.#retriesAtOnce = true;
   }
 
-  async round(): Promise<void> {
+  async round(isRetry: boolean): Promise<void> {
     const { classes, jobs, clock } = this;
+    if (isRetry) this.#wanted = this.#retriesAtOnce = true;
     if (jobs.isActive('convert')) return;
     const [last] = jobs.history('convert');
     if (last !== this.#seen) this.onEnded();

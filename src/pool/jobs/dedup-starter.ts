@@ -3,14 +3,13 @@
  * counts the saving again when the amount of data has changed.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { Repeater } from '../../base/async/repeat-every.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { Pace } from '../../durability/jobs/pace.js';
 import { PACE_SHARE } from '../../durability/limits.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { isUndecided } from '../../index/schema/pool-rows.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
@@ -18,16 +17,16 @@ import type { JobRunner } from './jobs.js';
 
 export interface DedupStarterOptions {
   readonly index: IndexStore;
-  readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity'>;
+  readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity' | 'gate'>;
   readonly storage: Pick<Storage, 'nextBlob' | 'storesInFull'>;
   readonly jobs: JobRunner;
   readonly settings: () => { readonly dedup: boolean };
   readonly clock: Clock;
-  readonly log: Log;
+  readonly tasks: Supervisor;
 }
 
 export class DedupStarter {
-  readonly #repeater: Repeater;
+  readonly task: Task;
   /** The sum of the requests and commits at the previous round. */
   #events = 0;
   /** When the pool was last idle, or was treated as idle. */
@@ -38,17 +37,15 @@ export class DedupStarter {
   #nextBlob: number | undefined;
 
   constructor(private readonly options: DedupStarterOptions) {
-    const { clock, log } = options;
+    const { clock, tasks } = options;
     this.#idleMs = clock.monotonicMs();
-    this.#repeater = new Repeater({ clock, log, what: 'starting dedup', intervalMs: DEDUP_IDLE_MS, round: () => this.#round() });
-  }
-
-  start(): void {
-    this.#repeater.start();
-  }
-
-  stop(): Promise<void> {
-    return this.#repeater.stop();
+    this.task = tasks.add({
+      name: 'dedup-start',
+      what: 'starting dedup',
+      effect: 'writes',
+      everyMs: DEDUP_IDLE_MS,
+      step: () => this.#round(),
+    });
   }
 
   async #round(): Promise<void> {
@@ -62,12 +59,12 @@ export class DedupStarter {
       if (settings().dedup || jobs.optionsOf('dedup')?.automatic !== true) return;
       return jobs.cancel('dedup');
     }
-    if (!index.writable || nowMs - this.#workedMs < Math.max(DEDUP_PAUSE_MS, DEDUP_PAUSE_FACTOR * dedup.countMs)) return;
+    if (nowMs - this.#workedMs < Math.max(DEDUP_PAUSE_MS, DEDUP_PAUSE_FACTOR * dedup.countMs)) return;
     if (!isIdle && nowMs - this.#idleMs < DEDUP_OVERDUE_MS) return;
     this.#idleMs = nowMs;
     const saving = await dedup.saving();
     const hasChanged = saving !== undefined && saving.contentBytes !== dedup.contentBytes;
-    if (settings().dedup && storage.storesInFull && !(await isUndecided(index)) && this.#hasWork(hasChanged)) {
+    if (settings().dedup && storage.storesInFull && namespace.gate.refusal('deletes') === undefined && this.#hasWork(hasChanged)) {
       this.#nextBlob = storage.nextBlob;
       if (!jobs.isActive('dedup')) await jobs.start('dedup', { automatic: true });
     } else if (hasChanged) await this.#count();
@@ -90,7 +87,7 @@ export class DedupStarter {
   async #count(): Promise<void> {
     const { namespace, jobs, clock } = this.options;
     const pace = new Pace({ clock, usage: namespace.activity, share: PACE_SHARE });
-    const mustEnd = (): boolean => this.#repeater.stopped || jobs.isActive('dedup');
+    const mustEnd = (): boolean => this.task.stopped || jobs.isActive('dedup');
     let sinceMs = clock.monotonicMs();
     const counting = namespace.dedup.count(async () => {
       await pace.after(clock.monotonicMs() - sinceMs, 0, mustEnd);

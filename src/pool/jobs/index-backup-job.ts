@@ -5,11 +5,11 @@
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
+import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
@@ -78,8 +78,6 @@ export class BackupJobs {
   #renewed: { readonly name: string; readonly sinceMs: number } | undefined;
   /** Why the last backup failed, or lacks a copy. */
   #refusal: OperatingError | undefined;
-  #timer: Cancel | undefined;
-  #stopped = false;
   /** The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another listing. */
   #listed: { readonly disk?: Disk; readonly seconds: number } = { seconds: -Infinity };
 
@@ -109,31 +107,28 @@ export class BackupJobs {
   }
 
   /** Starts the periodic backups. */
-  start(jobs: JobRunner): void {
-    if (this.#stopped) return;
-    this.#timer = repeatEvery(this.#options.clock, BACKUP_POLL_MS, () => this.#backUpIfDue(jobs));
+  start(jobs: JobRunner, tasks: Supervisor): void {
+    const undone = (): OperatingError | undefined => {
+      const [last] = jobs.history('snapshot');
+      return last?.outcome === 'failed' && !this.#isRecent() ? new OperatingError('EIO', last.message ?? '') : undefined;
+    };
+    const step = (): Promise<void> => this.#backUpIfDue(jobs);
+    tasks.add({ name: 'index-backup', what: 'the periodic index backup', effect: 'reads', everyMs: BACKUP_POLL_MS, step, undone }).start();
   }
 
-  stop(): void {
-    this.#stopped = true;
-    this.#timer?.();
+  #isRecent(): boolean {
+    const { clock, settings } = this.#options;
+    return (clock.now().seconds - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
   }
 
   async #backUpIfDue(jobs: JobRunner): Promise<void> {
-    const { clock, log, settings } = this.#options;
-    try {
-      const [now, disks] = [clock.now().seconds, this.#candidates()];
-      const isRecent = (): boolean => (now - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
-      if (isRecent() && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return;
-      this.#listed = { seconds: -Infinity };
-      for (const disk of disks)
-        for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now)))
-          if (seconds > this.#listed.seconds) this.#listed = { disk, seconds };
-      if (this.#stopped || isRecent()) return;
-      await jobs.start('snapshot');
-    } catch (error) {
-      log('warn', `the periodic index backup could not be started: ${asOperatingError(error).message}`);
-    }
+    const [now, disks] = [this.#options.clock.now().seconds, this.#candidates()];
+    if (this.#isRecent() && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return;
+    this.#listed = { seconds: -Infinity };
+    for (const disk of disks)
+      for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now)))
+        if (seconds > this.#listed.seconds) this.#listed = { disk, seconds };
+    if (!this.#isRecent()) await jobs.start('snapshot');
   }
 
   /** Returns the active, writable data disks. Non-voters come first, so that a backup survives the loss of all voters. */

@@ -7,9 +7,10 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { Repeater } from '../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -32,16 +33,17 @@ export interface RenewalOptions {
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
   readonly index: Pick<IndexStore, 'get'>;
   readonly diskSet: DiskSet;
+  readonly tasks: Supervisor;
   readonly clock: Clock;
   readonly log: Log;
   readonly onReleased: () => void;
 }
 
 export class IndexBackupRenewal {
-  /** Why the last attempt failed, while blobs are still kept. */
+  /** Why the last attempt failed, while it is still needed. */
   failure: OperatingError | undefined;
   readonly #options: RenewalOptions;
-  readonly #repeater: Repeater;
+  readonly #task: Task;
   readonly #lock = new Mutex();
   /** When the kept blobs have waited long enough. Those of an earlier daemon have. */
   #dueMs: number | undefined = -Infinity;
@@ -51,18 +53,23 @@ export class IndexBackupRenewal {
   #counted: Membership | undefined;
 
   constructor(options: RenewalOptions) {
-    const { clock, log } = options;
     this.#options = options;
-    const round = (): Promise<void> => this.#lock.enqueue(() => this.#round());
-    this.#repeater = new Repeater({ clock, log, what: 'the renewal of the index backup', intervalMs: RENEWAL_POLL_MS, round });
+    this.#task = options.tasks.add({
+      name: 'index-backup-renewal',
+      what: 'the index backup that must precede freeing the old copies of moved data',
+      effect: 'writes',
+      everyMs: RENEWAL_POLL_MS,
+      step: () => this.#lock.enqueue(() => this.#round()),
+      undone: () => this.failure,
+    });
   }
 
   start(): void {
-    this.#repeater.start();
+    this.#task.start();
   }
 
   async stop(): Promise<void> {
-    await this.#repeater.stop();
+    await this.#task.stop();
     await this.#lock.idle();
   }
 
@@ -96,7 +103,8 @@ export class IndexBackupRenewal {
     // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
     if (membership !== this.#counted && nowMs >= this.#notBeforeMs && (await this.#cover())) this.#counted = membership;
     if (!(await namespace.kept.any())) {
-      this.#dueMs = this.failure = undefined;
+      this.#dueMs = undefined;
+      if (membership === this.#counted) this.failure = undefined;
       this.#releasedStamp = backups.completeStamp;
       return;
     }
@@ -133,7 +141,7 @@ export class IndexBackupRenewal {
       onReleased();
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (this.failure === undefined && !this.#repeater.stopped) log('warn', `the index backup could not be renewed: ${error.message}`);
+      if (this.failure === undefined && !this.#task.stopped) log('warn', `the index backup could not be renewed: ${error.message}`);
       this.failure = error;
       this.#dueMs ??= dueMs;
     }
@@ -144,6 +152,6 @@ export class IndexBackupRenewal {
   }
 
   #checkRunning(): void {
-    if (this.#repeater.stopped) throw new OperatingError('ECANCELED', 'the pool is closing');
+    if (this.#task.stopped) throw new OperatingError('ECANCELED', 'the pool is closing');
   }
 }

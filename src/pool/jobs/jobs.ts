@@ -15,6 +15,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { TaskStatus } from '../../base/tasks/task.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
 import { Progress, type Job, type JobRun } from '../../durability/jobs/progress.js';
 import { type IndexStore, readOnlyError } from '../../index/api/index-store.js';
@@ -191,6 +192,25 @@ export class JobRunner {
   /** All kinds, in the order in which they were registered. */
   all(): Job[] {
     return [...this.#kinds.keys()].map((kind) => this.status(kind));
+  }
+
+  statuses(): TaskStatus[] {
+    const states = {
+      waiting: 'held',
+      paused: 'held',
+      running: 'running',
+      failed: 'failing',
+      idle: 'idle',
+      done: 'idle',
+      cancelled: 'idle',
+    } as const;
+    return this.all().map(({ kind, state, message }) => ({
+      name: `job/${kind === 'snapshot' ? 'index-backup' : kind}`,
+      what: 'a job',
+      state: states[state],
+      succeededAt: this.history(kind).find(({ outcome }) => outcome === 'done')?.finishedAt,
+      reason: state === 'failed' ? (message ?? '') : states[state] === 'held' ? `the job is ${state}` : undefined,
+    }));
   }
 
   /** Newest first. */

@@ -3,12 +3,12 @@
  * find, start heal, drain and conversions as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
-import type { Cancel, Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import type { Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
-import { plural } from '../../base/plural.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { Collector } from '../../durability/space/collector.js';
@@ -28,6 +28,7 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { ReadableReplica } from '../../index/kv/readable-replica.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
+import type { ExternalLog } from '../../quorum/api/quorum-log.js';
 import type { DamageReport, SegmentFilter, Storage } from '../../storage/api/storage.js';
 import { IndexBackupRenewal, type RenewalOptions } from './index-backup-renewal.js';
 import { pathsOfBlobs } from './blob-paths.js';
@@ -56,7 +57,8 @@ const DAMAGED_BLOBS_MAX = 4096;
 /** The errors that concern one record, such as a bad sector. Other errors concern the whole disk, and take it offline. */
 const BAD_RECORD: ReadonlySet<string> = new Set(['EBADMSG', 'ENODATA', 'EIO']);
 
-export interface ServicesOptions extends Pick<RenewalOptions, 'backups' | 'external'> {
+export interface ServicesOptions extends Pick<RenewalOptions, 'backups'> {
+  readonly external: Pick<ExternalLog, 'renewCheckpoint' | 'trouble'> | undefined;
   readonly index: IndexStore;
   readonly working: Pick<ReadableReplica, 'trouble'>;
   readonly storage: Storage;
@@ -72,12 +74,6 @@ export interface ServicesOptions extends Pick<RenewalOptions, 'backups' | 'exter
   readonly epoch: number;
   /** The last session did not end cleanly. */
   readonly strandedPossible: boolean;
-}
-
-/** A service that failed and will try again. */
-export interface Trouble {
-  readonly service: string;
-  readonly error: OperatingError;
 }
 
 export class Services {
@@ -100,11 +96,8 @@ export class Services {
    * A disk went offline in this session. Records freed in the meantime are in segments of this epoch, which only the next epoch searches.
    */
   #diskLeft = false;
-  /** The search for stranded records must run again, but not before `#sweepFromMs`. */
+  /** The search for stranded records must run again. */
   #sweepWanted: boolean;
-  #sweepFromMs = -Infinity;
-  /** What failed when it was last tried, by name. */
-  readonly #failures = new Map<string, OperatingError>();
   #healWanted = true;
   /** Counts the requests for a heal, to detect one that arrives while `#startHeal` is deciding. */
   #healRequests = 0;
@@ -123,14 +116,15 @@ export class Services {
   /** Scrub has come to its end and waits for the repair of what it found. */
   #scrubWaits = false;
   #stopped = false;
-  #saving: Promise<void> | undefined;
-  #stopSaving: Cancel | undefined;
-  #loop: Promise<void> = Promise.resolve();
-  #wake: () => void = () => undefined;
+  readonly #tasks: Supervisor;
+  /** The tasks that run one at a time, so that stranded records are freed before a job needs their space. */
+  readonly #serial: Task[] = [];
+  readonly #lock = new Mutex();
 
   constructor(options: ServicesOptions) {
     const { diskSet, namespace, jobs } = options;
     this.#options = options;
+    const tasks = (this.#tasks = namespace.tasks.group(options));
     this.#strandedPossible = options.strandedPossible;
     this.#sweepWanted = options.strandedPossible;
     this.#membership = diskSet.membership;
@@ -142,25 +136,27 @@ export class Services {
     const movers = { ...options, disks: diskSet, usage: namespace.activity };
     this.#drain = new Drain(movers);
     jobs.register(this.#drain);
-    jobs.register(new Rebalance(movers));
-    jobs.register(new Convert({ ...options, rebalance: new Rebalance(movers), releaseOld: () => this.renewal.releaseNow() }));
+    const rebalance = new Rebalance(movers);
+    jobs.register(rebalance);
+    jobs.register(new Convert({ ...options, rebalance, releaseOld: () => this.renewal.releaseNow() }));
     // A kept blob may have been all that a drain could not place.
     this.renewal = new IndexBackupRenewal({
       ...options,
+      tasks,
       onReleased: () => (this.#drainWanted ||= jobs.status('drain').state === 'failed'),
     });
     const hurry = (): void => this.renewal.hurry();
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));
     jobs.register(new Dedup({ ...movers, renewal: this.renewal, collector: this.#collector, onDamage: (damage) => this.damaged(damage) }));
-    this.#dedup = new DedupStarter(options);
+    this.#dedup = new DedupStarter({ ...options, tasks });
     diskSet.onChange((_, disk) => {
       // Records that were freed while a disk was offline are still on it.
       this.#strandedPossible = true;
       this.#diskLeft ||= disk === undefined;
       if (disk === undefined) return;
       this.#sweepWanted = true;
-      this.#sweepFromMs = -Infinity;
+      for (const task of tasks.all()) task.retry();
       // A shard that was read just before its disk was known to be offline counts as bad until it is read again.
       this.#doubtsWanted = true;
       this.#drainWanted = true;
@@ -203,10 +199,36 @@ export class Services {
       (await this.#collector.reclaim()) || ((await this.renewal.releaseNow()) && this.#collector.reclaim());
     this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
-    this.#dedup.start();
-    this.#compactor.start();
-    this.#options.metadata.start();
-    this.#loop = this.#run();
+    this.#dedup.task.start();
+    this.#compactor.start(this.#tasks);
+    this.#options.metadata.start(this.#tasks);
+    const { working, external, namespace } = this.#options;
+    const step = (): Promise<void> => namespace.metadataStore.clockWatch.save();
+    this.#tasks.add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: POLL_MS, step }).start(0);
+    this.#observe('working-replica', 'writing the working replica', working);
+    if (external !== undefined) this.#observe('checkpoint', 'the checkpoint of the index', external);
+    if (this.#scope !== undefined) this.#poll('unfreed-records', 'recording unfreed records', () => this.#pollScope());
+    this.#poll('stranded-records', 'the search for stranded records', () => this.#sweep(), SWEEP_RETRY_MS);
+    this.#poll('damage', 'recording damage', () => this.#recordDamage());
+    this.#poll('heal-start', 'starting heal', (isRetry) => this.#startHeal(isRetry));
+    this.#poll('drain-start', 'starting drain', (isRetry) => this.#startDrain(isRetry));
+    this.#poll('convert-start', 'starting a conversion', (isRetry) => this.#conversion.round(isRetry));
+  }
+
+  /** Reports work that the log drives, because it must go on while the pool opens and closes. */
+  #observe(name: string, what: string, part: ServicesOptions['working']): void {
+    this.#tasks.add({ name, what, effect: 'reads', everyMs: POLL_MS, step: async () => undefined, undone: () => part.trouble }).start(0);
+  }
+
+  #poll(name: string, what: string, work: (isRetry: boolean) => Promise<void>, retryMs = POLL_MS): void {
+    const step = (isRetry: boolean): Promise<unknown> => this.#lock.enqueue(async () => this.#stopped || work(isRetry));
+    const task = this.#tasks.add({ name, what, effect: 'writes', everyMs: POLL_MS, retry: { firstMs: retryMs, maxMs: retryMs }, step });
+    this.#serial.push(task);
+    task.start(FIRST_PAUSE_MS);
+  }
+
+  #wake(): void {
+    for (const task of this.#serial) task.wake(GATHER_MS);
   }
 
   /** Reports a bad shard that a reader or scrub found. */
@@ -246,12 +268,8 @@ export class Services {
   /** Stops after the steps in progress. The next daemon resumes the jobs. */
   async stop(): Promise<void> {
     this.#stopped = true;
-    this.#stopSaving?.();
-    this.#wake();
-    await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop(), this.renewal.stop(), this.#dedup.stop()]);
-    await this.#compactor.stop();
+    await Promise.all([this.#options.jobs.stop(), this.#tasks.stop(), this.renewal.stop()]);
     await this.#collector.stop();
-    await Promise.all([this.#loop, this.#saving]);
   }
 
   /** Whether the disks may hold records that the index does not list. */
@@ -259,76 +277,15 @@ export class Services {
     return this.#strandedPossible || this.#diskLeft || this.#options.storage.leavesRecords || this.#offline() > 0;
   }
 
-  /** Returns the background tasks that are failing, for the status (I8). */
-  troubles(): Trouble[] {
-    const found = [...this.#failures].map(([service, error]) => ({ service, error }));
-    const { failure, waitingBlobs } = this.#collector.status();
-    const collection = waitingBlobs > 0 ? `freeing the space of ${plural(waitingBlobs, 'deleted blob')}` : 'collection of freed space';
-    if (failure !== undefined) found.push({ service: collection, error: failure });
-    const { loans } = this.#options.namespace;
-    if (loans.failure !== undefined) found.push({ service: 'the settling of loans with other partitions', error: loans.failure });
-    const { trouble } = this.#options.working;
-    if (trouble !== undefined) found.push({ service: 'writing the working replica', error: trouble });
-    if (this.#compactor.failure !== undefined) found.push({ service: 'compaction', error: this.#compactor.failure });
-    if (this.renewal.failure !== undefined)
-      found.push({ service: 'the index backup that must precede freeing the old copies of moved data', error: this.renewal.failure });
-    return found;
-  }
-
   #offline(): number {
     return this.#options.diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk === undefined).length;
-  }
-
-  async #run(): Promise<void> {
-    await this.#pause(FIRST_PAUSE_MS);
-    while (!this.#stopped) {
-      if (this.#scope !== undefined) await this.#attempt('recording unfreed records', () => this.#pollScope());
-      if (this.#sweepWanted && this.#options.clock.monotonicMs() >= this.#sweepFromMs)
-        await this.#attempt('the search for stranded records', () => this.#sweep());
-      await this.#attempt('recording damage', () => this.#recordDamage());
-      this.#checkMembership();
-      await this.#checkEndangered();
-      await this.#attempt('starting heal', () => this.#startHeal());
-      await this.#attempt('starting drain', () => this.#startDrain());
-      await this.#attempt('starting a conversion', () => this.#conversion.round());
-      if (this.#damaged.size === 0) await this.#pause(POLL_MS);
-      // Reports and disks come in bursts.
-      await this.#pause(GATHER_MS);
-    }
-  }
-
-  /** Waits until the services are woken, or for at most `ms`. */
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      let cancel: Cancel = () => undefined;
-      const done = (): void => {
-        cancel();
-        resolve();
-      };
-      this.#wake = done;
-      if (this.#stopped) resolve();
-      else cancel = this.#options.clock.after(ms, done);
-    });
-  }
-
-  /** Runs one task. A failure is logged and kept for the status until a later attempt succeeds. */
-  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
-    if (this.#stopped) return;
-    try {
-      await work();
-      this.#failures.delete(what);
-    } catch (thrown) {
-      const error = asOperatingError(thrown);
-      this.#options.log('warn', `${what} failed: ${error.message}`, { code: error.code });
-      this.#failures.set(what, error);
-    }
   }
 
   #resumePasses(): void {
     const { passes, clock, namespace } = this.#options;
     if (passes === undefined) return;
-    // The main loop can spend hours on a search. The status reports a log that refuses changes.
-    this.#stopSaving = repeatEvery(clock, POLL_MS, () => (this.#saving = passes.save(this.#intactAt).catch(ignoreFailure)));
+    const step = (): Promise<void> => passes.save(this.#intactAt);
+    this.#tasks.add({ name: 'last-passes', what: 'recording the last count', effect: 'writes', everyMs: POLL_MS, step }).start();
     if (passes.intactAt === undefined) return;
     this.#countAtMs = clock.monotonicMs() + COUNT_INTERVAL_MS - 1000 * Math.abs(clock.now().seconds - passes.intactAt);
     [this.#repackPutOff, namespace.metadataStore.partialDrops] = [true, 0];
@@ -353,6 +310,7 @@ export class Services {
 
   async #sweep(): Promise<void> {
     const { diskSet } = this.#options;
+    if (!this.#sweepWanted) return;
     this.#sweepWanted = false;
     const before = diskSet.members().map(({ disk }) => disk);
     const search = async (filter?: SegmentFilter): Promise<boolean> => {
@@ -364,7 +322,6 @@ export class Services {
     } catch (error) {
       // Nothing is freed after an incomplete search. A returning disk triggers the retry at once.
       this.#sweepWanted = true;
-      this.#sweepFromMs = this.#options.clock.monotonicMs() + SWEEP_RETRY_MS;
       throw error;
     }
     const same = diskSet.members().every(({ disk }, index) => disk !== undefined && disk === before[index]);
@@ -374,9 +331,9 @@ export class Services {
 
   async #recordDamage(): Promise<void> {
     if (this.#damaged.size === 0) return;
-    const found = new Map(this.#damaged);
-    this.#damaged.clear();
+    const found = new Map([...this.#damaged].map(([blob, shards]) => [blob, [...shards]]));
     await recordEndangered(this.#options.index, found);
+    for (const [blob, shards] of found) if (this.#damaged.get(blob)?.size === shards.length) this.#damaged.delete(blob);
     this.#wantHeal();
   }
 
@@ -401,17 +358,15 @@ export class Services {
   async #checkEndangered(): Promise<void> {
     const { diskSet, index, clock, namespace } = this.#options;
     diskSet.parityMin = Math.min(...namespace.classes.defined.all().map(({ m }) => m));
-    try {
-      const nowMs = clock.monotonicMs();
-      if ((await index.scan(tableRange(TABLES.endangered, 1))).length > 0) this.#endangeredMs = nowMs;
-      diskSet.endangered = nowMs - this.#endangeredMs < HEAL_RETRY_MS;
-    } catch (thrown) {
-      // Other users of the index report this error.
-      asOperatingError(thrown);
-    }
+    const nowMs = clock.monotonicMs();
+    if ((await index.scan(tableRange(TABLES.endangered, 1))).length > 0) this.#endangeredMs = nowMs;
+    diskSet.endangered = nowMs - this.#endangeredMs < HEAL_RETRY_MS;
   }
 
-  async #startHeal(): Promise<void> {
+  async #startHeal(isRetry: boolean): Promise<void> {
+    this.#checkMembership();
+    await this.#checkEndangered();
+    this.#healWanted ||= isRetry;
     const { jobs, clock } = this.#options;
     const nowMs = clock.monotonicMs();
     const triedMs = nowMs - this.#healTriedMs;
@@ -443,9 +398,9 @@ export class Services {
   }
 
   /** Starts a drain even if the last one emptied the disks, because they may have been reactivated and filled since. */
-  async #startDrain(): Promise<void> {
+  async #startDrain(isRetry: boolean): Promise<void> {
     const { jobs } = this.#options;
-    if (!this.#drainWanted || jobs.isActive('drain')) return;
+    if (!(this.#drainWanted || isRetry) || jobs.isActive('drain')) return;
     this.#drainWanted = false;
     if (this.#drain.draining().size > 0) await jobs.start('drain');
   }

@@ -1,9 +1,10 @@
 /** Stores a pool's snapshot schedule, and takes and deletes snapshots by it. snapshot-schedule.ts has the rules. */
-import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
+import { ignoreFailure, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task, Gate } from '../../base/tasks/task.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeSetting, encodeSetting, settingKey } from '../../index/schema/pool-rows.js';
 import type { SnapshotStore } from '../../namespace/api/snapshots.js';
@@ -19,30 +20,31 @@ const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;
   readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete'>;
-  /** If true, the schedule takes snapshots but deletes none. */
-  readonly keepsAll?: boolean;
   /** Returns the ids of the snapshots that the next transfers continue from. */
   readonly bases?: () => Promise<ReadonlySet<number>>;
   /** Returns the schedule that a pool adopts if it has never had one. @throws OperatingError */
   readonly inherited?: (() => Schedule | undefined) | undefined;
-  readonly clock: Pick<Clock, 'now' | 'after'>;
+  readonly tasks: Supervisor;
+  readonly gate: Gate;
+  readonly clock: Pick<Clock, 'now'>;
   readonly log: Log;
 }
 
 export class SnapshotScheduler {
   readonly #options: SnapshotSchedulerOptions;
   readonly #rounds = new Mutex();
-  #cancel: Cancel | undefined;
-  #stopped = false;
-  #failure: OperatingError | undefined;
+  readonly task: Task;
 
   constructor(options: SnapshotSchedulerOptions) {
     this.#options = options;
-  }
-
-  /** The error of the last round, or undefined if that round succeeded. */
-  get failure(): OperatingError | undefined {
-    return this.#failure;
+    this.task = options.tasks.add({
+      name: 'snapshot-schedule',
+      what: 'the snapshot schedule',
+      effect: 'writes',
+      everyMs: POLL_MS,
+      retry: { firstMs: POLL_MS, maxMs: POLL_MS },
+      step: () => this.#rounds.enqueue(() => this.#round()),
+    });
   }
 
   /** @throws DecodeError */
@@ -51,13 +53,14 @@ export class SnapshotScheduler {
     return value === undefined ? (this.#options.inherited?.() ?? NO_SCHEDULE) : parseSchedule(decodeSetting(value));
   }
 
-  /** Stores the given counts durably, and applies the schedule at once; see `failure`. All five counts replace even a damaged schedule. */
-  change(counts: ScheduleChange): Promise<void> {
-    return this.#rounds.enqueue(async () => {
+  /** Stores the given counts durably, and applies the schedule at once; see `task`. All five counts replace even a damaged schedule. */
+  async change(counts: ScheduleChange): Promise<void> {
+    await this.#rounds.enqueue(async () => {
       const present = PERIODS.every((period) => counts[period] !== undefined) ? NO_SCHEDULE : await this.schedule();
       await this.#store(changedSchedule(present, counts));
-      await this.#round();
     });
+    this.task.run();
+    await this.task.settled().catch(ignoreFailure);
   }
 
   async #store(schedule: Schedule): Promise<void> {
@@ -68,45 +71,23 @@ export class SnapshotScheduler {
     await index.durable();
   }
 
-  /** The first round begins at once. */
-  start(): void {
-    if (this.#stopped) return;
-    const round = (): Promise<void> => this.#rounds.enqueue(() => this.#round());
-    round().catch(ignoreFailure);
-    this.#cancel = repeatEvery(this.#options.clock, POLL_MS, round);
-  }
-
-  /** Waits for the step in progress. */
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#cancel?.();
-    await this.#rounds.idle();
-  }
-
   async #round(): Promise<void> {
-    const { index, inherited, log } = this.#options;
+    const { index, inherited } = this.#options;
+    const adopted = inherited !== undefined && (await index.get(scheduleKey())) === undefined ? inherited() : undefined;
+    if (adopted !== undefined) await this.#store(adopted);
+    const schedule = await this.schedule();
     try {
-      const adopted = inherited !== undefined && (await index.get(scheduleKey())) === undefined ? inherited() : undefined;
-      if (adopted !== undefined) await this.#store(adopted);
-      const schedule = await this.schedule();
-      try {
-        await this.#take(schedule);
-      } finally {
-        // On a full pool, a lowered count is the way to make room.
-        await this.#prune(schedule);
-      }
-      this.#failure = undefined;
-    } catch (thrown) {
-      const error = asOperatingError(thrown);
-      if (error.code !== this.#failure?.code) log('error', `the snapshot schedule failed: ${error.message}`, { code: error.code });
-      this.#failure = error;
+      await this.#take(schedule);
+    } finally {
+      // On a full pool, a lowered count is the way to make room.
+      await this.#prune(schedule);
     }
   }
 
   async #take(schedule: Schedule): Promise<void> {
     const { store, clock, log } = this.#options;
     const { seconds } = clock.now();
-    if (this.#stopped || !isDue(schedule, store.all(), seconds)) return;
+    if (this.task.stopped || !isDue(schedule, store.all(), seconds)) return;
     const name = timeName(seconds, (each) => store.get(each) !== undefined);
     await store.create(name, true);
     log('info', 'the schedule took a snapshot', { name });
@@ -114,11 +95,12 @@ export class SnapshotScheduler {
 
   async #prune(schedule: Schedule): Promise<void> {
     const { store, clock, log } = this.#options;
-    if (this.#options.keepsAll === true) return;
+    // The schedule counts snapshots and not their age, so a wrong clock need not hold it.
+    if (this.#options.gate.refusal('deletes') !== undefined) return;
     for (const { id, name } of expired(schedule, store.all(), clock.now().seconds)) {
       const isBase = (await this.#options.bases?.())?.has(id) === true;
       // The operator may have deleted it meanwhile, and used the name again.
-      if (this.#stopped || isBase || store.get(name)?.id !== id) continue;
+      if (this.task.stopped || isBase || store.get(name)?.id !== id) continue;
       try {
         await store.delete(name);
         log('info', 'the schedule deleted a snapshot', { name });

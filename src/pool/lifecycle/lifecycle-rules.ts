@@ -50,14 +50,19 @@ function reportOf(bucket: Bucket, { action, key, id, size, due, error }: Action)
 export async function applyRules(
   store: ObjectStore,
   bucket: Bucket,
-  { nowMs, uploadExpiryDays, dryRun }: Pick<Pass, 'nowMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
+  {
+    nowMs,
+    startMs,
+    uploadExpiryDays,
+    dryRun,
+  }: Pick<Pass, 'nowMs' | 'startMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
   cursor: Cursor = START,
 ): Promise<LifecycleStep> {
   const given = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
   // A dry run shows the operator what a confirmation would do.
   const rules = dryRun === undefined && isLifecycleHeld(bucket.settings) ? undefined : given;
   if (rules === undefined && uploadExpiryDays === 0) return { actions: [], examined: 0, done: true };
-  const pass = { store, bucket, configuration: rules ?? { Rules: [] }, uploadExpiryDays, nowMs, dryRun: dryRun !== undefined };
+  const pass = { store, bucket, configuration: rules ?? { Rules: [] }, uploadExpiryDays, nowMs, startMs, dryRun: dryRun !== undefined };
   const { actions, examined, next } = await passStep(pass, cursor);
   return { actions: actions.map((action) => reportOf(bucket, action)), examined, next, done: next === undefined };
 }

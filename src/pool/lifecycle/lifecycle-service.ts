@@ -3,18 +3,18 @@
  * service also answers `ostraka lifecycle`. The buckets take their steps in rotation, so that a large one delays no other.
  * Progress is kept only in memory: a new daemon starts again.
  */
-import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
+import type { Task } from '../../base/tasks/task.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld, lifecycleOf } from '../../namespace/api/lifecycle.js';
-import type { Activity } from '../../namespace/api/activity.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
 import { bucketNamed } from './bucket-names.js';
-import { ClockWatch } from './clock-watch.js';
+import type { ClockWatch } from '../../namespace/transactions/clock-watch.js';
 import {
   addStep,
   noTotals,
@@ -35,7 +35,7 @@ const PAUSE_MS_MAX = 500;
 
 export interface LifecycleOptions {
   readonly store: ObjectStore;
-  readonly activity: Pick<Activity, 'lastMs' | 'inFlight'>;
+  readonly namespace: Pick<PoolNamespace, 'activity' | 'tasks' | 'metadataStore'>;
   readonly clock: Clock;
   readonly log: Log;
   /** Returns the pool's setting `upload-expiry`, or 0. */
@@ -60,37 +60,35 @@ export class LifecycleService {
   readonly #options: LifecycleOptions;
   /** Steps and changes of rules exclude each other, so no step acts on rules that a command has already replaced. */
   readonly #lock = new Mutex();
-  readonly #clockWatch: ClockWatch;
   readonly #passes = new Map<string, Progress>();
   readonly #lastPasses = new Map<string, Progress>();
-  /** Why the last round could not find the buckets with old uploads. */
-  #scanFailure: OperatingError | undefined;
-  /** Why the passes that are due have to wait. */
-  #clockDoubt: OperatingError | undefined;
-  #cancel: Cancel | undefined;
-  /** Changes when the service is started or stopped, which ends a round. */
-  #run = 0;
+  readonly task: Task;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
-    this.#clockWatch = new ClockWatch(options.clock);
+    this.task = options.namespace.tasks.group(options).add({
+      name: 'lifecycle',
+      what: 'the lifecycle of a bucket',
+      effect: 'deletes-by-age',
+      everyMs: POLL_MS,
+      step: () => this.round(),
+      undone: () => this.#undone(),
+    });
   }
 
-  /** The first error in the last pass over any bucket. */
-  get failure(): OperatingError | undefined {
-    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? this.#scanFailure ?? this.#clockDoubt;
+  get #clockWatch(): ClockWatch {
+    return this.#options.namespace.metadataStore.clockWatch;
   }
 
-  start(): void {
-    this.#cancel ??= repeatEvery(this.#options.clock, POLL_MS, () => this.round());
+  /** Returns the first error in the last pass over any bucket. A doubt of the clock counts only if it holds up a rule. */
+  #undone(): OperatingError | undefined {
+    const doubt = this.#withRules().length > 0 ? this.#clockWatch.doubt() : undefined;
+    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? doubt;
   }
 
-  /** Waits for the step in progress. The service can be started again. */
+  /** Waits for the step in progress, also for an operator's. */
   async stop(): Promise<void> {
-    this.#run++;
-    this.#cancel?.();
-    this.#cancel = undefined;
-    await this.#lock.idle();
+    await Promise.all([this.task.stop(), this.#lock.idle()]);
   }
 
   #withRules(): string[] {
@@ -108,26 +106,16 @@ export class LifecycleService {
 
   /** Completes the passes that are due. */
   async round(): Promise<void> {
-    const { clock, activity, uploadExpiryDays } = this.#options;
-    const run = this.#run;
-    // The watch follows the clock in every round, but a leap is only reported if it holds up a pass.
-    if (this.#clockWatch.doubt() === undefined) this.#clockDoubt = undefined;
-    // The lock makes `stop` wait for the scan.
-    let names = await this.#lock.enqueue(async () => {
-      try {
-        const due = await this.#withWork(toMs(clock.now()) - uploadExpiryDays() * DAY_MS);
-        this.#scanFailure = undefined;
-        return due;
-      } catch (error) {
-        this.#scanFailure = asOperatingError(error);
-        return this.#withRules();
-      }
+    const [{ clock, uploadExpiryDays }, { activity }] = [this.#options, this.#options.namespace];
+    let names = await this.#withWork(toMs(clock.now()) - uploadExpiryDays() * DAY_MS).catch((thrown: unknown) => {
+      this.task.fail(thrown);
+      return this.#withRules();
     });
     for (const passes of [this.#passes, this.#lastPasses]) for (const name of passes.keys()) if (!names.includes(name)) passes.delete(name);
     while (names.length > 0) {
       const unfinished: string[] = [];
       for (const name of names) {
-        if (this.#run !== run) return;
+        if (this.task.stopped) return;
         const startMs = clock.monotonicMs();
         if (!(await this.#lock.enqueue(() => this.#advance(name)))) continue;
         unfinished.push(name);
@@ -145,8 +133,7 @@ export class LifecycleService {
   async #advance(name: string): Promise<boolean> {
     const { store, clock, log, uploadExpiryDays } = this.#options;
     const bucket = store.buckets.get(name);
-    this.#clockDoubt = this.#clockWatch.doubt();
-    if (bucket === undefined || this.#clockDoubt !== undefined) return false;
+    if (bucket === undefined || this.#clockWatch.doubt() !== undefined) return false;
     const nowMs = toMs(clock.now());
     const subject = `${bucket.directory} ${uploadExpiryDays()} ${bucket.settings.get(LIFECYCLE_SETTING) ?? ''}`;
     let pass = this.#passes.get(name);
@@ -174,7 +161,9 @@ export class LifecycleService {
 
   async #step(bucket: Bucket, dryRun: DryRun, cursor: LifecycleStep['next']): Promise<LifecycleStep> {
     const { store, clock, record } = this.#options;
-    const pass = { nowMs: dryRun?.atMs ?? toMs(clock.now()), uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
+    const [nowMs, doubt, { startMs }] = [dryRun?.atMs ?? toMs(clock.now()), this.#clockWatch.doubt(), this.#clockWatch];
+    if (doubt !== undefined && dryRun === undefined) throw doubt;
+    const pass = { nowMs, startMs, uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
     const step = await (await loadRules()).applyRules(store, bucket, pass, cursor);
     if (dryRun === undefined) for (const action of step.actions) record(action);
     return step;

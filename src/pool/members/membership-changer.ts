@@ -11,13 +11,15 @@
  * stopped before the log closes.
  */
 import { must } from '../../base/assert.js';
-import type { Cancel, Clock, Random } from '../../base/async/clock.js';
+import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { Code } from '../../base/values/code.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
@@ -34,6 +36,7 @@ import { nextVoterStep, type Chooses } from './voter-placement.js';
 export interface MembershipChangerOptions {
   readonly quorum: QuorumLog;
   readonly diskSet: DiskSet;
+  readonly tasks: Supervisor;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -66,14 +69,21 @@ export interface NewDisk {
 export class MembershipChanger {
   readonly #options: MembershipChangerOptions;
   readonly #changing = new Mutex();
-  #retry: Cancel | undefined;
-  #stopped = false;
+  readonly #task: Task;
 
   constructor(options: MembershipChangerOptions) {
     this.#options = options;
+    const step = (): Promise<void> => this.exclusively(() => this.#settle());
+    this.#task = options.tasks.add({
+      name: 'voters',
+      what: 'the change of the voters',
+      effect: 'writes',
+      retry: { firstMs: MEMBERS_RETRY_MS, maxMs: MEMBERS_RETRY_MS },
+      step,
+    });
     options.diskSet.onChange(() => {
       // A returning disk may be able to take a vote, or may unblock a pending change.
-      this.#settleLater(0);
+      this.#task.wake(0);
     });
   }
 
@@ -84,12 +94,11 @@ export class MembershipChanger {
   /** Finishes the changes that an earlier daemon left incomplete. */
   async start(): Promise<void> {
     await this.#options.changed(this.membership);
-    this.#settleLater(0);
+    this.#task.wake(0);
   }
 
   async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#retry?.();
+    await this.#task.stop();
     await this.#changing.idle();
   }
 
@@ -180,7 +189,7 @@ export class MembershipChanger {
       const [chooses, shared] = [this.#chooser(group), await this.#options.sharedDevices()];
       if (chooses !== undefined) checkPlacement(this.membership, { group, chooses, shared, isIn: (number) => this.#canVote(number) });
       await storeIndexGroup(this.#options.index, group);
-      await this.#settle().finally(() => this.#settleLater(0));
+      await this.#settle().finally(() => this.#task.wake(0));
     });
   }
 
@@ -327,10 +336,10 @@ export class MembershipChanger {
   /** Raises the index's parity, moves votes to where they belong, and removes the failed disks that have no shards left. */
   async #settle(): Promise<void> {
     const { log } = this.#options;
-    await this.#raiseParity().catch((thrown: unknown) => this.#retryAfter(thrown));
+    await this.#raiseParity().catch((thrown: unknown) => this.#task.fail(thrown));
     const chooses = this.#chooser(await indexGroup(this.#options.index));
     // Each step brings it nearer to 2m + 1 good voters.
-    for (let step = 0; step < 2 * POOL_DISKS_MAX && !this.#stopped; step++) {
+    for (let step = 0; step < 2 * POOL_DISKS_MAX && !this.#task.stopped; step++) {
       const next = nextVoterStep(this.membership, (number) => this.#canVote(number), chooses);
       if (next === undefined) break;
       if ('witness' in next) {
@@ -344,7 +353,7 @@ export class MembershipChanger {
       }
     }
     for (const { number, state } of this.membership.members) if (state === 'failed') await this.#removeIfEmpty(number);
-    if (this.membership.members.some(({ state }) => state === 'failed')) this.#settleLater(MEMBERS_RETRY_MS);
+    if (this.membership.members.some(({ state }) => state === 'failed')) this.#task.wake(MEMBERS_RETRY_MS);
   }
 
   async #setVoter(number: DiskNumber, voter: boolean): Promise<void> {
@@ -378,23 +387,7 @@ export class MembershipChanger {
   }
 
   #settleOrRetry(): Promise<void> {
-    return this.#settle().catch((thrown: unknown) => this.#retryAfter(thrown));
-  }
-
-  #retryAfter(thrown: unknown): void {
-    this.#options.log('warn', `the voters could not be changed yet: ${asOperatingError(thrown).message}`);
-    this.#settleLater(MEMBERS_RETRY_MS);
-  }
-
-  #settleLater(delayMs: number): void {
-    const { clock, quorum } = this.#options;
-    if (this.#stopped || this.#retry !== undefined) return;
-    this.#retry = clock.after(delayMs, () => {
-      this.#retry = undefined;
-      // The majority may return only after its disks have.
-      if (!quorum.writable) return this.#settleLater(MEMBERS_RETRY_MS);
-      this.exclusively(() => this.#settle()).catch((thrown: unknown) => this.#retryAfter(thrown));
-    });
+    return this.#settle().catch((thrown: unknown) => this.#task.fail(thrown));
   }
 
   /** Like `exclusively`, and keeps new shards off the disk, so that a disk that is found empty stays empty. */
@@ -413,7 +406,7 @@ export class MembershipChanger {
   /** Runs `work` while no membership change runs. */
   exclusively<T>(work: () => Promise<T>): Promise<T> {
     return this.#changing.enqueue(() => {
-      if (this.#stopped) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
+      if (this.#task.stopped) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
       return work();
     });
   }

@@ -430,7 +430,7 @@ export async function discardUnknownData(options: Omit<RecoveryOptions, 'source'
   const pool = await openPool({ environment, definition, readOnly: true, log, progress, onInvalidate: () => undefined });
   try {
     // The newest backup may still be one from before the recovery, whose data is about to be freed. A full pool must get its space anyway.
-    if (pool.log.writable && pool.undecided)
+    if (pool.log.writable && pool.namespace.gate.undecided)
       await backUp(pool, environment.clock).catch((error: unknown) => log('warn', asOperatingError(error).message));
     return await discardUnknown(pool.index);
   } finally {

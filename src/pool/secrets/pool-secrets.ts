@@ -9,12 +9,13 @@
 import { Buffer } from 'node:buffer';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { Repeater } from '../../base/async/repeat-every.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
 import { seal, unseal } from '../../base/crypto/sealed.js';
 import { SEALED_MARK, type Sealer, type StoredSecrets } from '../../base/crypto/stored-secrets.js';
-import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -49,24 +50,16 @@ export class PoolSecrets implements StoredSecrets {
   readonly shares: ShareKeeper;
   readonly #options: PoolSecretsOptions;
   readonly #choosing = new Mutex();
-  readonly #repeater: Repeater;
+  #task: Task | undefined;
   #current: SharedKey | undefined;
   #mayHavePlainRows = true;
   #hasReportedLoss = false;
   #waitsFor: string | undefined;
-  #firstRound: Promise<void> | undefined;
 
   private constructor(options: PoolSecretsOptions) {
     const { diskSet, environment, log } = options;
     this.#options = options;
     this.shares = new ShareKeeper(diskSet, environment.machineShare, log);
-    this.#repeater = new Repeater({
-      clock: environment.clock,
-      log,
-      what: 'sealing secrets',
-      intervalMs: SECRETS_POLL_MS,
-      round: () => this.#round(),
-    });
   }
 
   /** It writes nothing, and succeeds even if the key is lost. */
@@ -79,26 +72,25 @@ export class PoolSecrets implements StoredSecrets {
   }
 
   /** Begins to repair the shares, and to seal what earlier releases stored. The pool must be writable. */
-  start(): void {
-    const { diskSet, log } = this.#options;
-    diskSet.onChange((_number, disk) => {
-      if (disk !== undefined && !this.#repeater.stopped) void this.shares.spread();
+  start(tasks: Supervisor): void {
+    let rounds = 0;
+    const task = (this.#task = tasks.add({
+      name: 'secrets',
+      what: 'the protection of secrets',
+      effect: 'writes',
+      everyMs: SECRETS_POLL_MS,
+      step: () => this.#round(rounds++ === 0),
+      undone: () => this.shares.failure,
+    }));
+    this.#options.diskSet.onChange((_number, disk) => {
+      if (disk !== undefined && !task.stopped) void this.shares.spread();
     });
-    this.#firstRound = this.shares
-      .spread()
-      .then(() => this.#round())
-      .catch((thrown: unknown) => log('warn', `the secrets could not be sealed yet: ${asOperatingError(thrown).message}`))
-      .then(() => this.#repeater.start());
+    task.start(0);
   }
 
   async close(): Promise<void> {
-    await this.#repeater.stop();
-    await this.#firstRound;
+    await this.#task?.stop();
     await this.shares.idle();
-  }
-
-  get trouble(): OperatingError | undefined {
-    return this.shares.failure ?? this.#repeater.failure;
   }
 
   /** Says why secrets of an earlier release are still in the clear. */
@@ -175,11 +167,10 @@ export class PoolSecrets implements StoredSecrets {
     return undefined;
   }
 
-  async #round(): Promise<void> {
+  async #round(isFirst: boolean): Promise<void> {
     const { index, quorum } = this.#options;
-    if (!quorum.writable) return;
     // Reading every disk each time would keep the disks awake, and cost a request to each store.
-    await this.shares.spread(this.shares.failure === undefined ? 'machine' : 'everywhere');
+    await this.shares.spread(this.shares.failure === undefined && !isFirst ? 'machine' : 'everywhere');
     if (this.#mayHavePlainRows) this.#waitsFor = await this.#sealPlainRows();
     if ((await index.get(plainRemnantsKey())) === undefined) return;
     await quorum.external?.checkpoint();

@@ -2,9 +2,10 @@
  * Defines and removes storage classes, groups disks, and gives files and directories a class. Each change is durable when its promise
  * resolves. The caller checks that the disks can hold a class, and runs the conversion as a job.
  */
-import type { Background } from '../../base/async/background.js';
 import type { DiskNumber } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import { classKey, diskGroupKey, encodeClass, encodeDiskGroup, withClass, type ClassRow } from '../../index/schema/class-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
@@ -20,7 +21,7 @@ import { Converter, type ConverterOptions } from './converter.js';
 
 export interface PoolClassesOptions extends ConverterOptions {
   readonly changes: Pick<ObjectChanges, 'first'>;
-  readonly background: Background;
+  readonly tasks: Supervisor;
   readonly stopped: () => boolean;
 }
 
@@ -35,12 +36,16 @@ export class PoolClasses {
   /** The inodes and extents that the walks have looked at since the pool was opened. */
   visited = 0;
   readonly #options: PoolClassesOptions;
-  #walking: Promise<void> | undefined;
-  /** Counts the requests to walk, so that one that arrives during the last step is not lost. */
-  #requests = 0;
+  readonly #walking: Task;
 
   constructor(options: PoolClassesOptions) {
     this.#options = options;
+    this.#walking = options.tasks.add({
+      name: 'class-change',
+      what: 'applying a change of class',
+      effect: 'writes',
+      step: () => this.#walk(),
+    });
     this.defined = options.metadataStore.classes;
     this.converter = new Converter(options);
     this.defined.onQueued = (ino) => {
@@ -161,41 +166,25 @@ export class PoolClasses {
     return result;
   }
 
-  /** Continues the walks in the background. If that fails, the conversion job tries again and reports the error. */
+  /** Continues the walks in the background. */
   resume(): void {
-    this.#options.background.run('applying a change of class', this.walk());
+    this.#walking.run();
   }
 
   /** Resolves when all changes of class have reached their inodes. */
   walk(): Promise<void> {
-    this.#requests++;
-    if (this.#walking === undefined) {
-      this.#walking = this.#walk();
-      this.#options.background.track(this.#walking.catch(ignoreFailure));
-    }
-    return this.#walking;
+    this.resume();
+    return this.#walking.settled();
   }
 
   async #walk(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
-    try {
-      for (let done = 0; done !== this.#requests;) {
-        const requests = this.#requests;
-        await clock.yield();
-        if (stopped() || !(await this.hasWalks())) done = requests;
-        else
-          await metadataStore.change(async (change) => {
-            const step = new WalkStep(metadataStore, change);
-            await step.run();
-            change.onCommit(() => (this.visited += step.visited));
-          });
-      }
-    } catch (error) {
-      this.onWork();
-      throw error;
-    } finally {
-      this.#walking = undefined;
-    }
+    for (await clock.yield(); !stopped() && (await this.hasWalks()); await clock.yield())
+      await metadataStore.change(async (change) => {
+        const step = new WalkStep(metadataStore, change);
+        await step.run();
+        change.onCommit(() => (this.visited += step.visited));
+      });
   }
 
   get isWalking(): boolean {

@@ -1,7 +1,6 @@
-/** Repeating timers never overlap their rounds, end when cancelled, and back off after failures. */
+/** Repeating timers never overlap their rounds, and end when cancelled. */
 import t from 'tap';
-import { repeatEvery, Repeater } from '../../../src/base/async/repeat-every.js';
-import { OperatingError } from '../../../src/base/errors.js';
+import { repeatEvery } from '../../../src/base/async/repeat-every.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 
 t.test('a pause begins when the round has ended, and none follows a cancel during a round', async (t) => {
@@ -15,23 +14,4 @@ t.test('a pause begins when the round has ended, and none follows a cancel durin
   cancel();
   await clock.advance(2000);
   t.same(starts, [100, 450, 800]);
-});
-
-t.test('the pause doubles after each failure, which is logged once, and a success resets it', async (t) => {
-  const clock = new ManualClock();
-  const starts: number[] = [];
-  const lines: string[] = [];
-  const round = async (): Promise<void> => {
-    if (starts.push(clock.monotonicMs()) <= 2) throw new OperatingError('EIO', 'broken');
-  };
-  const repeater = new Repeater({ clock, log: (_level, message) => lines.push(message), what: 'work', intervalMs: 100, round });
-  repeater.start();
-  await clock.advance(400);
-  t.equal(repeater.failure?.code, 'EIO');
-  await clock.advance(450);
-  await repeater.stop();
-  await clock.advance(1000);
-  t.same(starts, [100, 300, 700, 800]);
-  t.same(lines, ['work stopped: broken']);
-  t.equal(repeater.failure, undefined);
 });

@@ -451,7 +451,7 @@ for (const each of cases)
     const before = index.headPosition;
     await check(options);
     t.equal(index.headPosition, before, 'a check changes nothing');
-    const metadataStore = new MetadataStore(index, sound.storage, () => undefined);
+    const metadataStore = new MetadataStore(index, sound.storage, () => undefined, systemClock);
     await metadataStore.load();
     const told: string[] = [];
     const mended = await repair({
@@ -484,7 +484,7 @@ t.test('what was repaired is read as before', async (t) => {
   const { index, log } = indexAfter(sound.entries);
   const doing = cases.filter(({ code }) => ['no-name', 'links', 'order-missing', 'counters', 'directory-size'].includes(code));
   for (const each of doing) await index.transact((tx) => each.break(tx));
-  const metadataStore = new MetadataStore(index, sound.storage, () => undefined);
+  const metadataStore = new MetadataStore(index, sound.storage, () => undefined, systemClock);
   await metadataStore.load();
   const { after } = await repair({ index, clock: systemClock, disks, metadataStore });
   t.same(after.findings, []);

@@ -1,6 +1,7 @@
 /** Checks and repairs the rows of compressed and encrypted blobs, with real blob storage. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { systemClock } from '../../../src/base/async/clock.js';
 import type { Location } from '../../../src/base/data/location.js';
 import { KiB } from '../../../src/base/limits.js';
 import { Findings } from '../../../src/durability/check/finding.js';
@@ -25,7 +26,7 @@ async function poolWith(options: PoolShape['options']) {
   const rig = await simulatedRig({ disks: 6, k: 4, m: 2, options });
   const location = await rig.put(content);
   const { index } = indexAfter([]);
-  const metadataStore = new MetadataStore(index, rig.storage, () => undefined);
+  const metadataStore = new MetadataStore(index, rig.storage, () => undefined, systemClock);
   await metadataStore.load();
   const repair = async (row: Uint8Array): Promise<Findings['all']> => {
     await index.transact((tx) => {

@@ -39,7 +39,7 @@ for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as co
     void t.test(`${harm.name}: ${table}`, async (test) => {
       const { pool, before } = await poolWithSnapshot(test);
       await harm(pool, table);
-      const metadataStore = new MetadataStore(pool.index, pool.storage, () => undefined);
+      const metadataStore = new MetadataStore(pool.index, pool.storage, () => undefined, systemClock);
       await metadataStore.load();
       const report = await repair({ index: pool.index, clock: systemClock, metadataStore });
       test.ok(report.before.total > 0);

@@ -38,7 +38,10 @@ export class RandomHistory {
     await this.#files.close();
     // No delayed move of a key may change the tree after this.
     await this.namespace.idle();
-    this.namespace.objects.keyMover.close();
+    await this.namespace.tasks
+      .all()
+      .find(({ spec }) => spec.name === 'escaped-keys')
+      ?.stop();
   }
 
   #pick<T>(list: readonly T[]): T {

@@ -88,9 +88,9 @@ t.test('the setting starts a run for new data, in idle time or after an hour', a
     priority: 0,
     run: async () => ({ ...(await dedup(pool)), savedBytes: await savedBytes(pool), leftBytes: 0, runs: ++runs }),
   });
-  const starter = new DedupStarter({ ...pool, jobs, settings: () => settings, clock, log });
-  t.teardown(() => starter.stop());
-  starter.start();
+  const starter = new DedupStarter({ ...pool, jobs, settings: () => settings, clock, tasks: namespace.tasks.group({ clock, log }) });
+  t.teardown(() => starter.task.stop());
+  starter.task.start();
   const runsAfter = async (rounds: number, work?: () => Promise<unknown>): Promise<number> => {
     for (let round = 0; round < rounds; round++) {
       await work?.();

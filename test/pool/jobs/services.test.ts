@@ -79,13 +79,13 @@ t.test('the search for stranded records: a disk that cannot be listed is said, a
   const medium = rig.pool.backend.medium(2);
   medium.failNext('list', 'EIO', 1, 'segments');
   await pass(4000);
-  test.match(services.troubles(), [{ service: 'the search for stranded records', error: { code: 'EIO' } }]);
+  test.match(rig.namespace.tasks.failing(), [{ service: 'the search for stranded records', error: { code: 'EIO' } }]);
   test.equal(services.strandedPossible, true, 'a stop now is not a clean one');
   test.equal(logged.filter((line) => line.startsWith('the search for stranded records failed')).length, 1);
   await pass(60_000);
-  test.equal(services.troubles().length, 1, 'not tried again at once');
+  test.equal(rig.namespace.tasks.failing().length, 1, 'not tried again at once');
   await pass(600_000);
-  test.same(services.troubles(), []);
+  test.same(rig.namespace.tasks.failing(), []);
   test.equal(services.strandedPossible, false);
 });
 
@@ -113,7 +113,7 @@ t.test('what scrub finds of this session is left to the search of the next one',
 });
 
 t.test('the collector: a disk that frees nothing, and an index that cannot be read', async (test) => {
-  const { rig, services, pass } = await running(test, false);
+  const { rig, pass } = await running(test, false);
   await rig.write('f', 100 * KiB);
   await rig.index.durable();
   const blob = must([...(await rig.locations()).keys()][0], 'a blob');
@@ -122,25 +122,25 @@ t.test('the collector: a disk that frees nothing, and an index that cannot be re
   await rig.remove('f');
   await rig.index.durable();
   await pass(2000);
-  test.match(services.troubles(), [{ service: 'freeing the space of 1 deleted blob', error: { code: 'ENOSPC' } }]);
+  test.match(rig.namespace.tasks.failing(), [{ service: 'freeing the space of 1 deleted blob', error: { code: 'ENOSPC' } }]);
   await pass(5000);
   // The count at the start has written how it went.
   await rig.index.durable();
   await pass(25_000);
-  test.same(services.troubles(), []);
+  test.same(rig.namespace.tasks.failing(), []);
   for await (const found of rig.storage.scanRecords(5, undefined, { frames: false }))
     if (found.kind === 'record') test.not(found.blob, blob, 'all of it is freed');
   const scan = rig.index.scan.bind(rig.index);
   rig.index.scan = () => Promise.reject(new OperatingError('EIO', 'the index cannot be read'));
   await pass(2000);
-  test.match(services.troubles(), [{ service: 'collection of freed space', error: { code: 'EIO' } }]);
+  test.match(rig.namespace.tasks.failing(), [{ service: 'collection of freed space', error: { code: 'EIO' } }]);
   rig.index.scan = scan;
   await pass(10_000);
-  test.same(services.troubles(), []);
+  test.same(rig.namespace.tasks.failing(), []);
 });
 
 t.test('compaction: a segment that cannot be read stops it on that disk, and it is said', async (test) => {
-  const { rig, services, pass } = await running(test, false);
+  const { rig, pass } = await running(test, false);
   const survey = rig.storage.survey.bind(rig.storage);
   const surveyed: number[] = [];
   rig.storage.survey = (disk, count) => {
@@ -148,11 +148,11 @@ t.test('compaction: a segment that cannot be read stops it on that disk, and it 
     return disk === 3 ? Promise.reject(new OperatingError('EIO', 'a segment cannot be read')) : survey(disk, count);
   };
   await pass(11_000);
-  test.match(services.troubles(), [{ service: 'compaction', error: { code: 'EIO' } }]);
+  test.match(rig.namespace.tasks.failing(), [{ service: 'compaction', error: { code: 'EIO' } }]);
   test.same(surveyed, [1, 2, 3, 4, 5, 6], 'the other disks are gone over');
   rig.storage.survey = survey;
   await pass(30_000);
-  test.same(services.troubles(), []);
+  test.same(rig.namespace.tasks.failing(), []);
 });
 
 t.test('what was called bad while its disks went is looked at again when they are back', async (test) => {

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
+import { Supervisor } from '../../../src/base/tasks/supervisor.js';
 import { NO_SCHEDULE, timeName } from '../../../src/pool/jobs/snapshot-schedule.js';
 import { SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
 import { encodeSetting, settingKey } from '../../../src/index/schema/pool-rows.js';
@@ -38,14 +39,15 @@ class Scene {
       this.#polled();
       return () => undefined;
     };
-    const clock = { now: () => ({ seconds: this.seconds, nanoseconds: 0 }), after };
+    const clock = { now: () => ({ seconds: this.seconds, nanoseconds: 0 }), after, monotonicMs: () => 0 };
     return new SnapshotScheduler({
       index: this.index,
       store,
-      keepsAll,
+      gate: { refusal: () => (keepsAll ? new OperatingError('EBUSY', 'undecided') : undefined) },
       inherited: () => this.inherited,
       clock,
-      log: (level, text) => level === 'error' && this.errors.push(text),
+      log: () => undefined,
+      tasks: new Supervisor({ clock, log: (_, text) => this.errors.push(text) }),
     });
   }
 
@@ -75,14 +77,14 @@ class Scene {
 
 async function started(counts: Partial<typeof NO_SCHEDULE>): Promise<Scene> {
   const scene = new Scene();
-  scene.scheduler.start();
+  scene.scheduler.task.start(0);
   await scene.scheduler.change(counts);
   return scene;
 }
 
 t.test('there is no schedule by default, and a stored one outlives the daemon', async (t) => {
   const scene = new Scene();
-  scene.scheduler.start();
+  scene.scheduler.task.start(0);
   await scene.advance(DAY, 2);
   t.same(scene.names, []);
   await scene.scheduler.change({ hourly: 3 });
@@ -95,7 +97,7 @@ t.test('there is no schedule by default, and a stored one outlives the daemon', 
 t.test('while a recovery is undecided, it takes snapshots and deletes none', async (t) => {
   const scene = new Scene();
   const scheduler = scene.newScheduler(true);
-  scheduler.start();
+  scheduler.task.start(0);
   await scheduler.change({ hourly: 1 });
   await scene.advance(HOUR, 2);
   t.equal(scene.names.length, 3);
@@ -157,12 +159,12 @@ t.test('on a full pool it reports the failure, keeps the history, and catches up
   const history = scene.names;
   scene.full = true;
   await scene.advance(HOUR, 5);
-  t.same([scene.names, scene.scheduler.failure?.code, scene.errors.length], [history, 'ENOSPC', 1]);
+  t.same([scene.names, scene.scheduler.task.failure?.code, scene.errors.length], [history, 'ENOSPC', 1]);
   await scene.scheduler.change({ hourly: 2 });
   t.same(scene.names, history.slice(1), 'a lower count still frees space');
   scene.full = false;
   await scene.advance(15);
-  t.same([scene.names.at(-1), scene.scheduler.failure], ['2031-05-17T21-30-15Z', undefined]);
+  t.same([scene.names.at(-1), scene.scheduler.task.failure], ['2031-05-17T21-30-15Z', undefined]);
 });
 
 t.test('a schedule that cannot be read deletes nothing, and can be turned off', async (t) => {
@@ -172,9 +174,9 @@ t.test('a schedule that cannot be read deletes nothing, and can be turned off', 
     tx.put(settingKey('snapshot-schedule'), encodeSetting('hourly=1 fortnightly=4'));
   });
   await scene.advance(HOUR);
-  t.match([scene.names.length, scene.scheduler.failure?.message], [2, /damaged/]);
+  t.match([scene.names.length, scene.scheduler.task.failure?.message], [2, /damaged/]);
   await scene.scheduler.change(NO_SCHEDULE);
-  t.equal(scene.scheduler.failure, undefined);
+  t.equal(scene.scheduler.task.failure, undefined);
 });
 
 t.test('a taken name gets a number', async (t) => {
@@ -186,7 +188,7 @@ t.test('a taken name gets a number', async (t) => {
 
 t.test("only a partition that has never had a schedule adopts its cluster's, and then keeps it", async (t) => {
   const [added, own] = [new Scene(), await started({ daily: 5 })];
-  added.scheduler.start();
+  added.scheduler.task.start(0);
   for (const scene of [added, own]) {
     scene.inherited = { ...NO_SCHEDULE, daily: 2 };
     await scene.advance(DAY, 6);

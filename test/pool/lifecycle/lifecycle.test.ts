@@ -6,7 +6,7 @@ import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ruleOf, type RuleArguments } from '../../../src/cli/commands/s3/lifecycle.js';
 import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
-import { DOUBT_MS } from '../../../src/pool/lifecycle/clock-watch.js';
+import { DOUBT_MS } from '../../../src/namespace/transactions/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycle-service.js';
 import { LIFECYCLE_SETTING } from '../../../src/namespace/api/lifecycle.js';
 import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
@@ -41,7 +41,7 @@ class Rig {
     if (versioning !== undefined) await store.buckets.setVersioning(bucket, versioning);
     const record = (action: LifecycleAction): void => void rig.recorded.push(action);
     const uploadExpiryDays = (): number => rig.uploadExpiryDays;
-    rig.service = new LifecycleService({ store, activity: pool.namespace.activity, clock, log: () => undefined, record, uploadExpiryDays });
+    rig.service = new LifecycleService({ store, namespace: pool.namespace, clock, log: () => undefined, record, uploadExpiryDays });
     return rig;
   }
 
@@ -329,12 +329,12 @@ t.test('a clock that leaps ahead expires nothing for a day', async (t) => {
   await rig.rule({ expire: '90d' });
   rig.leapMs = 3650 * DAY_MS;
   t.strictSame(await rig.day(1), []);
-  t.match(rig.service.failure?.message, 'leapt 3650 days');
+  t.match(rig.service.task.failure?.message, 'leapt 3650 days');
   rig.leapMs = 0;
-  t.strictSame([await rig.day(2), rig.service.failure], [[], undefined], 'it was corrected in time');
+  t.strictSame([await rig.day(2), rig.service.task.failure], [[], undefined], 'it was corrected in time');
   rig.leapMs = 100 * DAY_MS;
   t.strictSame([await rig.day(3), await rig.day(3, DOUBT_MS / 2), await rig.day(3, DOUBT_MS)], [[], [], ['expire key']]);
-  t.equal(rig.service.failure, undefined);
+  t.equal(rig.service.task.failure, undefined);
 });
 
 t.test('a failure is reported and retried, and does not stop the pass', async (t) => {
@@ -343,9 +343,9 @@ t.test('a failure is reported and retried, and does not stop the pass', async (t
   await rig.rule({ expire: '1d' });
   const remove = rig.store.delete.bind(rig.store);
   rig.store.delete = (...call) => (call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a disk failed')) : remove(...call));
-  t.strictSame([await rig.day(2), rig.service.failure?.message], [['failed a', 'expire b'], 'a disk failed']);
+  t.strictSame([await rig.day(2), rig.service.task.failure?.message], [['failed a', 'expire b'], 'a disk failed']);
   rig.store.delete = remove;
-  t.strictSame([await rig.day(2, RETRY_MS - 1000), await rig.day(2, RETRY_MS), rig.service.failure], [[], ['expire a'], undefined]);
+  t.strictSame([await rig.day(2, RETRY_MS - 1000), await rig.day(2, RETRY_MS), rig.service.task.failure], [[], ['expire a'], undefined]);
 });
 
 t.test('transitions follow the latest rule that is due, and keep the age', async (t) => {

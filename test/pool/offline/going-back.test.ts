@@ -158,7 +158,7 @@ t.test('a write that needs the space of kept blobs gets it after a new backup, a
   await runJob(pool, 'convert');
   await namespace.space.reclaimer();
   t.ok(await namespace.kept.any());
-  t.match(pool.services?.troubles(), [{ service: /index backup/, error: { code: 'ENOSPC' } }]);
+  t.match(pool.namespace.tasks.failing(), [{ service: /index backup/, error: { code: 'ENOSPC' } }]);
   await rig.close(pool);
 
   await loseVoters(rig);
@@ -218,7 +218,7 @@ t.test('an imported index frees nothing that the newer one knew, until the opera
   t.has(await recover(rig, { kind: 'import', path: newer }), { lostBlobCount: 0, unknownBlobs: 0 }, 'only newer data was freed');
   await discardUnknownData({ ...rig, definition: await readDefinition(rig.folders, 'p'), log: quiet, progress: quiet });
   pool = await rig.open();
-  t.equal(pool.undecided, false);
+  t.equal(pool.namespace.gate.undecided, false);
   t.ok((await readFile(pool, 'unfinished')).equals(unfinished));
   t.ok((await writeFile(pool, 'last', Buffer.from('last'))) > added);
   await pool.namespace.unlink(1, 'early');

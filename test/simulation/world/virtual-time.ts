@@ -15,6 +15,8 @@ const START_SECONDS = 1_700_000_000;
 
 export class VirtualTime {
   nowMs = 0;
+  /** Is added to the time of day. */
+  shiftSeconds = 0;
   /** Events that took place. */
   count = 0;
   readonly #heap: Event[] = [];
@@ -117,7 +119,7 @@ export class ProcessClock implements Clock {
 
   now(): Time {
     const { nowMs } = this.time;
-    const seconds = START_SECONDS + Math.floor(nowMs / 1000);
+    const seconds = START_SECONDS + this.time.shiftSeconds + Math.floor(nowMs / 1000);
     let nanoseconds = Math.floor((nowMs % 1000) * 1e6);
     // Successive stamps are apart and in order.
     if (seconds === this.#last.seconds && nanoseconds <= this.#last.nanoseconds && this.#last.nanoseconds < 999_999_999)

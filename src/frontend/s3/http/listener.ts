@@ -5,7 +5,7 @@ import { chmod, rm } from 'node:fs/promises';
 import { createServer as createHttpServer, type Server as HttpServer } from 'node:http';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Server as TlsServer } from 'node:tls';
-import { Background } from '../../../base/async/background.js';
+import { InFlight } from '../../../base/async/in-flight.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import type { Handler } from '../api/exchange.js';
 import type { BodyBytes, Limits, Load } from '../api/load.js';
@@ -97,7 +97,7 @@ class Listener implements S3Server {
   readonly #dispatcher: Responder;
   readonly #connections: Connections;
   readonly #handshakes: Handshakes | undefined;
-  readonly #requests: Background;
+  readonly #requests = new InFlight();
   /** When each write in progress began, oldest first. */
   readonly #writes = new Map<Arrival, number>();
   #closed: Promise<void> | undefined;
@@ -118,7 +118,6 @@ class Listener implements S3Server {
     this.#proxies = new Proxies(options.trustedProxies);
     this.#dispatcher = makeResponder(this.#admission, this.#proxies, this.limits);
     this.#connections = new Connections(clock, this.limits, tables);
-    this.#requests = new Background(log);
     const serve = (connection: Connection): void => serveHttp(this.#http, connection);
     this.#handshakes = tls && new Handshakes(tls, this.#connections, this.#admission.failures, clock, serve);
     const socketOptions = tls === undefined ? { allowHalfOpen: true } : { allowHalfOpen: false, highWaterMark: 1 };

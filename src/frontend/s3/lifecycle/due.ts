@@ -49,7 +49,11 @@ export class KeyRules {
   readonly #rules: { readonly rule: Rule; readonly filter: Filter }[] = [];
   readonly #hasMinimumSize: boolean;
 
-  constructor({ Rules, TransitionDefaultMinimumObjectSize }: Configuration, key: string) {
+  constructor(
+    { Rules, TransitionDefaultMinimumObjectSize }: Configuration,
+    key: string,
+    private readonly startMs = (datedMs: number): number => datedMs,
+  ) {
     for (const rule of Rules) {
       const filter = filterOf(rule);
       if (rule.Status === 'Enabled' && key.startsWith(filter.prefix)) this.#rules.push({ rule, filter });
@@ -80,7 +84,7 @@ export class KeyRules {
    * @param newer the number of noncurrent versions that are newer
    */
   expiry(object: ObjectSummary, tags: readonly Tag[] | undefined, newer = 0): Due | undefined {
-    const { isCurrent, sinceMs, lockedUntilMs } = object.age;
+    const [{ isCurrent, lockedUntilMs }, sinceMs] = [object.age, this.startMs(object.age.sinceMs)];
     const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number =>
       isCurrent ? timeOf(current ?? {}, sinceMs) : older === undefined ? Infinity : noncurrentTime(older, sinceMs, newer);
     const kept = (rule: Rule): number | undefined => (isCurrent ? undefined : rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions);
@@ -90,7 +94,7 @@ export class KeyRules {
 
   /** Returns the latest of the transitions that are due, so that a version never goes back to the class of an earlier one. */
   transition(object: ObjectSummary, tags: readonly Tag[] | undefined, newer: number, nowMs: number): Due | undefined {
-    const { isCurrent, sinceMs } = object.age;
+    const [{ isCurrent }, sinceMs] = [object.age, this.startMs(object.age.sinceMs)];
     let latest: Due | undefined;
     for (const { rule, filter } of this.#selecting(object, tags)) {
       if (this.#hasMinimumSize && object.size < TRANSITION_BYTES_MIN && (filter.above ?? filter.below) === undefined) continue;
@@ -105,14 +109,20 @@ export class KeyRules {
 
   /** Returns when a delete marker is removed if it is all that is left of its key. */
   loneMarker(deletedMs: number): Due | undefined {
-    return this.#byPrefix(({ Expiration = {} }) => (Expiration.ExpiredObjectDeleteMarker === true ? 0 : timeOf(Expiration, deletedMs)));
+    return this.#byPrefix(({ Expiration = {} }) =>
+      Expiration.ExpiredObjectDeleteMarker === true ? 0 : timeOf(Expiration, this.startMs(deletedMs)),
+    );
   }
 
   noncurrentMarker(deletedMs: number, newer: number): Due | undefined {
-    return this.#byPrefix(({ NoncurrentVersionExpiration: older }) => (older ? noncurrentTime(older, deletedMs, newer) : Infinity));
+    return this.#byPrefix(({ NoncurrentVersionExpiration: older }) =>
+      older ? noncurrentTime(older, this.startMs(deletedMs), newer) : Infinity,
+    );
   }
 
   upload(createdMs: number): Due | undefined {
-    return this.#byPrefix(({ AbortIncompleteMultipartUpload: abort }) => timeOf({ Days: abort?.DaysAfterInitiation }, createdMs));
+    return this.#byPrefix(({ AbortIncompleteMultipartUpload: abort }) =>
+      timeOf({ Days: abort?.DaysAfterInitiation }, this.startMs(createdMs)),
+    );
   }
 }

@@ -33,6 +33,8 @@ export interface Pass {
   readonly uploadExpiryDays: number;
   /** Only a dry run may give a time other than the present. */
   readonly nowMs: number;
+  /** Corrects the dates that a slow clock has given. */
+  readonly startMs?: ((datedMs: number) => number) | undefined;
   readonly dryRun: boolean;
 }
 
@@ -124,7 +126,7 @@ function unjudged(pass: Pass, rules: KeyRules, listed: ObjectSummary, newer: num
 async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): Promise<Action[]> {
   const { store, bucket, nowMs } = pass;
   const { key, version } = listed;
-  const rules = new KeyRules(pass.configuration, key);
+  const rules = new KeyRules(pass.configuration, key, pass.startMs);
   // Reading the tags costs a lookup, which most versions are too young to need.
   if (!isDue(pass, rules.expiry(listed, undefined, newer)) && rules.transition(listed, undefined, newer, nowMs) === undefined) return [];
   if (await store.isInMirror(bucket, key)) return [];
@@ -156,7 +158,7 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
 async function visitMarker(pass: Pass, marker: DeleteMarker & { readonly isLatest: boolean }, newer: number): Promise<Action[]> {
   const { store, bucket } = pass;
   const { key, version, modified, isLatest } = marker;
-  const rules = new KeyRules(pass.configuration, key);
+  const rules = new KeyRules(pass.configuration, key, pass.startMs);
   const due = isLatest ? rules.loneMarker(toMs(modified)) : rules.noncurrentMarker(toMs(modified), newer);
   if (!isDue(pass, due) || (isLatest && (await store.versions.of(bucket, key, 2)).length > 1)) return [];
   if (await store.outbox.awaitsCopy(bucket, key, version)) return [];
@@ -193,9 +195,9 @@ async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise
 async function visitUpload(pass: Pass, upload: Upload): Promise<Action[]> {
   const { store, bucket, configuration, uploadExpiryDays } = pass;
   const { key, id, created } = upload;
-  const byRule = new KeyRules(configuration, key).upload(toMs(created));
+  const byRule = new KeyRules(configuration, key, pass.startMs).upload(toMs(created));
   const dueAfter = (activeMs: number): Due | undefined =>
-    byRule ?? (uploadExpiryDays > 0 ? idleUpload(activeMs, uploadExpiryDays) : undefined);
+    byRule ?? (uploadExpiryDays > 0 ? idleUpload(pass.startMs?.(activeMs) ?? activeMs, uploadExpiryDays) : undefined);
   // Most uploads are too young for their parts to matter.
   if (!isDue(pass, dueAfter(toMs(created)))) return [];
   const { activeMs, bytes } = await store.uploads.usage(upload);

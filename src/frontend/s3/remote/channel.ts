@@ -4,7 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { deserialize, serialize } from 'node:v8';
-import { Background } from '../../../base/async/background.js';
+import { InFlight } from '../../../base/async/in-flight.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { errorOf, failureOf, type Failure } from './failures.js';
@@ -43,7 +43,7 @@ export class Channel<Remote extends Methods<Remote>> {
   beforeSending: (() => void) | undefined;
   readonly #options: ChannelOptions;
   readonly #methods = new Map<string, (...args: readonly unknown[]) => unknown>([[PING, () => undefined]]);
-  readonly #running = new Background(() => undefined);
+  readonly #running = new InFlight();
   /** The limit on requests in flight bounds all of these. */
   readonly #waiters = new Map<number, Waiter>();
   readonly #arrived: Call[] = [];

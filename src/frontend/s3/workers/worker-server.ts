@@ -4,7 +4,7 @@
  * This file and what it imports must not load the HTTP layer, which the daemon does not need.
  */
 import type { Cancel } from '../../../base/async/clock.js';
-import { Background } from '../../../base/async/background.js';
+import { InFlight } from '../../../base/async/in-flight.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { allSettled, asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
@@ -49,7 +49,7 @@ class WorkerServer implements S3Server {
   /** By their numbers. A process is here from its start to its exit, and in `#serving` once it accepts connections. */
   readonly #processes = new Map<number, WorkerProcess>();
   readonly #serving = new Set<WorkerProcess>();
-  readonly #pending: Background;
+  readonly #pending = new InFlight();
   readonly #pauses = new Map<number, Cancel>();
   readonly #stopWatching: Cancel;
   /** What the requests of dead workers had transferred. It keeps the counters of bytes from falling. */
@@ -65,13 +65,12 @@ class WorkerServer implements S3Server {
     private readonly options: WorkerServerOptions,
     private readonly listener: number,
   ) {
-    const { workers, random, store, log } = options;
+    const { workers, random, store } = options;
     this.url = urlOf(options, nativeIo().adoptListener(listener));
     this.limits = limitsWithinDescriptors(options.limits);
     this.#tables = new SharedTables(mapMemory(this.#tablesFile, 0, sharedTablesBytes(workers), true), workers);
     this.#tables.setSeed(random.bytes(SEED_BYTES));
     this.#ticketKeys = random.bytes(TICKET_KEYS_BYTES);
-    this.#pending = new Background(log);
     this.#stopWatching = store.watchSettings(() => {
       this.#tables.raiseGeneration();
       for (const each of this.#processes.values()) each.settingsChanged();
