@@ -2,7 +2,7 @@
  * Start-up work of the namespace. A new pool gets its root directory. In an existing pool, interrupted truncations are finished before any
  * file can grow. The write-backs and orphans of dead daemons are removed in the background, in bounded steps (I10).
  */
-import { DecodeError } from '../base/data/bytes.js';
+import { attempt } from '../base/data/bytes.js';
 import type { Clock, Time } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
@@ -83,15 +83,11 @@ export async function clearDeadSessions(
   { epoch, clock, log, stopped }: { readonly epoch: number; readonly clock: Clock; readonly log: Log; readonly stopped: () => boolean },
 ): Promise<{ writeBacks: number; orphans: number }> {
   /** Returns false for a damaged row, which is left for `check`. */
-  const isDead = (session: () => number): boolean => {
-    try {
-      return session() !== epoch;
-    } catch (error) {
-      if (!(error instanceof DecodeError)) throw error;
-      log('warn', `a row left by the previous daemon cannot be read: ${error.message}`);
-      return false;
-    }
-  };
+  const isDead = (session: () => number): boolean =>
+    attempt(
+      () => session() !== epoch,
+      ({ message }) => log('warn', `a row left by the previous daemon cannot be read: ${message}`),
+    ) ?? false;
   /** Returns false if a damaged row prevents the removal. That is left for `check`, and must not keep other space from being freed. */
   const end = async (what: string, ending: Promise<unknown>): Promise<boolean> => {
     try {

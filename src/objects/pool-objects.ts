@@ -2,14 +2,10 @@
 import type { Cancel, Clock, Random } from '../base/async/clock.js';
 import { UseCounts } from '../base/data/use-counts.js';
 import { refuse } from '../base/errors.js';
-import { CHANGE_STEP_ROWS } from '../base/limits.js';
 import type { Supervisor } from '../base/tasks/supervisor.js';
-import { pages } from '../index/kv/pages.js';
-import { decodeBucket, decodeLayoutRow } from '../index/schema/bucket-rows.js';
 import { classOf, withClass } from '../index/schema/class-rows.js';
 import { changedInode, type InodeRow } from '../index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../index/schema/object-rows.js';
-import { tableRange, TABLES } from '../index/schema/tables.js';
 import type { Storage } from '../storage/api/storage.js';
 import { AccountStore, type AccountStoreOptions } from './accounts/account-store.js';
 import { lockOf } from '../namespace/api/locks.js';
@@ -120,22 +116,11 @@ export class PoolObjects implements api.ObjectStore {
   /** Reads the buckets and the accounts. It must be called before any change of the namespace. */
   async load(): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), clock))
-      for (const row of rows)
-        try {
-          this.buckets.remember(decodeBucket(row));
-        } catch (error) {
-          metadataStore.skipDamaged('a bucket', error);
-        }
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.layout, CHANGE_STEP_ROWS), clock))
-      for (const row of rows)
-        try {
-          const { directory, layout, partition, arrivedAt } = decodeLayoutRow(row);
-          metadataStore.splitBuckets.arrivals.set(directory, arrivedAt);
-          if (metadataStore.buckets.has(directory)) metadataStore.splitBuckets.setLayout(directory, layout, partition);
-        } catch (error) {
-          metadataStore.skipDamaged('the layout of a bucket', error);
-        }
+    await metadataStore.eachRow('bucket', 'a bucket', clock, (row) => this.buckets.remember(row));
+    await metadataStore.eachRow('layout', 'the layout of a bucket', clock, ({ directory, layout, partition, arrivedAt }) => {
+      metadataStore.splitBuckets.arrivals.set(directory, arrivedAt);
+      if (metadataStore.buckets.has(directory)) metadataStore.splitBuckets.setLayout(directory, layout, partition);
+    });
     await this.accounts.load();
     await metadataStore.loadParts(clock);
     if (metadataStore.buckets.size > 0) metadataStore.features.add('s3');

@@ -256,12 +256,21 @@ export class ByteReader {
   }
 }
 
-/** Returns the result of `decode`, or undefined if it throws a DecodeError. */
-export function attempt<T>(decode: () => T): T | undefined {
+type OnDamage = (error: DecodeError) => void;
+
+function passDamage(error: unknown, onDamage?: OnDamage): undefined {
+  if (!(error instanceof DecodeError)) throw error;
+  onDamage?.(error);
+}
+
+/** Returns the result of `decode`, or undefined if it throws a DecodeError or returns a promise that rejects with one. */
+export function attempt<T>(decode: () => Promise<T>, onDamage?: OnDamage): Promise<T | undefined> | undefined;
+export function attempt<T>(decode: () => T, onDamage?: OnDamage): T | undefined;
+export function attempt(decode: () => unknown, onDamage?: OnDamage): unknown {
   try {
-    return decode();
+    const result = decode();
+    return result instanceof Promise ? result.catch((error: unknown) => passDamage(error, onDamage)) : result;
   } catch (error) {
-    if (error instanceof DecodeError) return undefined;
-    throw error;
+    return passDamage(error, onDamage);
   }
 }

@@ -26,7 +26,7 @@ import { encodeNumber } from '../../index/schema/work-rows.js';
 import { savedIn, without } from '../../namespace/content/saved-ranges.js';
 import { SavedState } from '../../history/snapshots/saved-state.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
-import { DecodeError, attempt } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import { extents, keysOf, rowsOf, type ContentExtent, type Reading } from '../survey/rows.js';
 import type { Findings, Repair } from './finding.js';
 import { dropRow } from './repairs.js';
@@ -68,14 +68,8 @@ function putRow(key: Buffer, value: Buffer): Repair {
 }
 
 /** Returns undefined if a row is damaged, which the first pass has reported. */
-function undamaged<T>(reading: Promise<T>): Promise<{ value: T } | undefined> {
-  return reading.then(
-    (value) => ({ value }),
-    (error: unknown) => {
-      if (error instanceof DecodeError) return undefined;
-      throw error;
-    },
-  );
+async function undamaged<T>(reading: Promise<T>): Promise<{ value: T } | undefined> {
+  return attempt(async () => ({ value: await reading }));
 }
 
 class SnapshotCheck {

@@ -109,12 +109,11 @@ async function lacksLatest({ view }: Pick<Reading, 'view'>, { bucket, key }: Ver
       return row;
     },
   };
-  try {
-    return ((await newestOlder(view, bucket, key))?.ino ?? 0) !== 0 && (await findObject(tree, bucket, key)) === undefined;
-  } catch (error) {
-    if (error instanceof DecodeError) return false;
-    throw error;
-  }
+  return (
+    (await attempt(
+      async () => ((await newestOlder(view, bucket, key))?.ino ?? 0) !== 0 && (await findObject(tree, bucket, key)) === undefined,
+    )) ?? false
+  );
 }
 
 async function checkLatest(reading: Reading, findings: Findings, row: VersionRow): Promise<void> {

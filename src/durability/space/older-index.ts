@@ -44,12 +44,7 @@ export async function protectedEpoch(index: Pick<IndexStore, 'get'>): Promise<nu
 /** Returns the epoch of the recovery about which the operator has not decided yet, or 0. A damaged marker protects all epochs. */
 export async function undecidedEpoch(index: Pick<IndexStore, 'get'>): Promise<number> {
   if ((await index.get(restoredKey())) === undefined) return 0;
-  try {
-    return (await keptEpoch(index)) ?? 0;
-  } catch (error) {
-    if (error instanceof DecodeError) return Number.MAX_SAFE_INTEGER;
-    throw error;
-  }
+  return (await attempt(async () => (await keptEpoch(index)) ?? 0)) ?? Number.MAX_SAFE_INTEGER;
 }
 
 /** The rows that say which numbers have been handed out. A restore does not delete them, and passes the export's to `restoreNumbering`. */

@@ -5,10 +5,11 @@ import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { type BucketRow, decodeBucket } from '../../index/schema/bucket-rows.js';
+import type { BucketRow } from '../../index/schema/bucket-rows.js';
 import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
 import { hasName, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import { orderRange, tableRange, TABLES } from '../../index/schema/tables.js';
+import { tableRows } from '../../index/schema/table-rows.js';
+import { orderRange, TABLES } from '../../index/schema/tables.js';
 import { bucketVersionRange, decodeVersion, decodeVersionLink, versionLinkKey, type VersionRow } from '../../index/schema/version-rows.js';
 import { withAclId } from '../../namespace/api/access-settings.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
@@ -77,8 +78,7 @@ export class SavedTree {
   /** @param snapshot the id Infinity selects the live rows, of a tree that does not change meanwhile */
   static async open(source: Source, clock: Pick<Clock, 'yield'>, snapshot: Pick<Snapshot, 'id' | 'full'>, top: Ino): Promise<SavedTree> {
     const tree = new SavedTree(source, clock, snapshot, top);
-    for await (const rows of pages(tree.state, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), clock))
-      for (const bucket of rows.map(decodeBucket)) tree.buckets.set(bucket.directory, withAclId(bucket));
+    for await (const bucket of tableRows(tree.state, 'bucket', clock)) tree.buckets.set(bucket.directory, withAclId(bucket));
     return tree;
   }
 

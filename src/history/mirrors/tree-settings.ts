@@ -1,13 +1,9 @@
 /** Reads what a restore needs to know of a tree apart from its changes, and gives a restored tree those settings. */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
-import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import { decodeQuota } from '../../index/schema/quota-row.js';
-import { parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { tableRows } from '../../index/schema/table-rows.js';
 import type { TablesWith } from '../../index/schema/traits.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -68,16 +64,15 @@ export async function readSettings(
     return names && joined(names);
   };
   const [quotas, rules]: [TreeSettings['quotas'][number][], TreeSettings['rules'][number][]] = [[], []];
-  for await (const rows of pages(state, tableRange(TABLES.quota, CHANGE_STEP_ROWS), clock))
-    for (const { key, value } of rows) {
-      const [path, quota] = [await pathOf(parseNumberKey(key)), decodeQuota(value)];
-      if (path !== undefined && quota.state !== 'clearing') quotas.push([path, quota.bytesMax ?? null, quota.inodesMax ?? null]);
-    }
-  for await (const rows of pages(state, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), clock))
-    for (const bucket of rows.map(decodeBucket).filter(hasRules)) {
-      const [path, { notification, replication }] = [await pathOf(bucket.directory), rulesOf(bucket)];
-      if (path !== undefined) rules.push({ path, notification: [...notification], replicates: replication.length > 0 });
-    }
+  for await (const [ino, quota] of tableRows(state, 'quota', clock)) {
+    const path = await pathOf(ino);
+    if (path !== undefined && quota.state !== 'clearing') quotas.push([path, quota.bytesMax ?? null, quota.inodesMax ?? null]);
+  }
+  for await (const bucket of tableRows(state, 'bucket', clock)) {
+    if (!hasRules(bucket)) continue;
+    const [path, { notification, replication }] = [await pathOf(bucket.directory), rulesOf(bucket)];
+    if (path !== undefined) rules.push({ path, notification: [...notification], replicates: replication.length > 0 });
+  }
   const number = classOf((await directoriesOn(state, top))[top.length] ?? { flags: 0 });
   return { ...settingsWithin({ topClass: '', quotas, rules }, top), topClass: number === 0 ? '' : classes.nameOf(number) };
 }

@@ -1,13 +1,10 @@
 /** Returns the buckets to those of the snapshot: removes newer ones, brings deleted ones back, and restores their settings. */
 import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError, refuse } from '../../base/errors.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
 import { deletedUserKey } from '../../index/schema/account-rows.js';
-import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { savedRowRange } from '../../index/schema/snapshot-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { tableRows } from '../../index/schema/table-rows.js';
 import { withAclId } from '../../namespace/api/access-settings.js';
 import { heldText, isLifecycleHeld, LIFECYCLE_SETTING, lifecycleOf, withHeldLifecycle } from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -78,11 +75,10 @@ export class BucketMatcher {
   /** Deletes newer versions, and the newer buckets that need no change of the tree for that. */
   async prepare(): Promise<void> {
     const { run } = this;
-    for await (const rows of pages(run.state, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), run.parts.clock))
-      for (const bucket of rows.map(decodeBucket)) {
-        this.#saved.set(bucket.directory, bucket);
-        this.#savedByName.set(bucket.name, bucket);
-      }
+    for await (const bucket of tableRows(run.state, 'bucket', run.parts.clock)) {
+      this.#saved.set(bucket.directory, bucket);
+      this.#savedByName.set(bucket.name, bucket);
+    }
     for await (const { prefix, ...bucket } of this.#overlapping()) {
       if (bucket.live.versioning !== undefined) await this.histories.unwind(bucket, prefix);
       if (prefix === '' && !canBecome(bucket.live, bucket.saved)) await run.attempt(() => this.#delete(bucket.live, bucket.path));

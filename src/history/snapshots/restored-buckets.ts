@@ -7,13 +7,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { asOperatingError } from '../../base/errors.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
 import { deletedUserKey } from '../../index/schema/account-rows.js';
-import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { savedRowRange } from '../../index/schema/snapshot-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { tableRows } from '../../index/schema/table-rows.js';
 import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import { heldText, isLifecycleHeld, withHeldLifecycle } from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -79,8 +76,7 @@ export class RestoredBuckets {
   constructor(private readonly run: RestoreRun) {}
 
   async load(): Promise<void> {
-    for await (const rows of pages(this.run.state, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), this.run.parts.clock))
-      for (const bucket of rows.map(decodeBucket)) this.#saved.set(bucket.directory, bucket);
+    for await (const bucket of tableRows(this.run.state, 'bucket', this.run.parts.clock)) this.#saved.set(bucket.directory, bucket);
   }
 
   /** Returns the bucket that a directory was in the snapshot. */

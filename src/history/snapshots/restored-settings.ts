@@ -3,12 +3,11 @@
  * operator has chosen since the snapshot stays, and the difference is reported.
  */
 import { asOperatingError } from '../../base/errors.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
-import { classOf, decodeClass } from '../../index/schema/class-rows.js';
+import { classOf } from '../../index/schema/class-rows.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
-import { quotaKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { tableRows } from '../../index/schema/table-rows.js';
+import { quotaKey } from '../../index/schema/tables.js';
 import { addsLock, fileLockedUntilMs, hasLock, lockOf, protectionOf, type LockChange, type TrustedMs } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -39,8 +38,7 @@ export class RestoredSettings {
   constructor(private readonly run: RestoreRun) {}
 
   async load(): Promise<void> {
-    for await (const rows of pages(this.run.state, tableRange(TABLES.storageClass, CHANGE_STEP_ROWS)))
-      for (const { number, name } of rows.map(decodeClass)) this.#classNames.set(number, name);
+    for await (const { number, name } of tableRows(this.run.state, 'storageClass')) this.#classNames.set(number, name);
   }
 
   /** Returns the present number of the class that an inode had, unless that class is gone. A number may have been given to another. */

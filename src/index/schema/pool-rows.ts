@@ -1,7 +1,7 @@
 /** Rows about the pool itself: its settings, and the disks that are recorded as offline. */
 import * as v from 'valibot';
 import { integer, type Infer } from '../../base/data/schemas.js';
-import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { ByteReader, ByteWriter, attempt } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { OPTIONAL_FEATURES, type OptionalFeature } from '../../disk/identity/features.js';
 import type { Range, Row, IndexStore } from '../api/index-store.js';
@@ -49,12 +49,7 @@ export function isOperatorSetting({ key, value }: Row): boolean {
 }
 
 function settingText(value: Uint8Array): string | undefined {
-  try {
-    return decodeSetting(value);
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return undefined;
-    throw thrown;
-  }
+  return attempt(() => decodeSetting(value));
 }
 
 /**

@@ -22,12 +22,8 @@ export interface BlobUser extends Row {
 
 /** Returns undefined for an inline extent and for a damaged row. */
 export function blobExtentOf(metadataStore: MetadataStore, row: Row): BlobUser['extent'] | undefined {
-  try {
-    const extent = extentOfRow(row);
-    return extent.kind === 'blob' ? extent : undefined;
-  } catch (error) {
-    return metadataStore.skipDamaged('an extent', error);
-  }
+  const extent = metadataStore.unlessDamaged('an extent', () => extentOfRow(row));
+  return extent?.kind === 'blob' ? extent : undefined;
 }
 
 /** Also returns undefined if the blob is not wanted. */
@@ -45,11 +41,7 @@ export function locationOf(metadataStore: MetadataStore, blob: BlobId): Promise<
 
 /** Returns 1 if the row is damaged. */
 export async function referencesTo(metadataStore: MetadataStore, blob: BlobId): Promise<number> {
-  try {
-    return await ownUsesOf(metadataStore, blob);
-  } catch (error) {
-    return metadataStore.skipDamaged(`the references of blob ${blob}`, error) ?? 1;
-  }
+  return (await metadataStore.unlessDamaged(`the references of blob ${blob}`, () => ownUsesOf(metadataStore, blob))) ?? 1;
 }
 
 /** Returns the extents whose rows are still as they were read. @param pause is called after each page */

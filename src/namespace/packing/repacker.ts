@@ -167,19 +167,11 @@ export class Repacker {
 
   /** Returns undefined for a damaged row. Its blob then shows fewer extents than references, and is left alone too. */
   #readable(row: Row): Extent | undefined {
-    try {
-      return extentOfRow(row);
-    } catch (error) {
-      return this.#options.metadataStore.skipDamaged('an extent', error);
-    }
+    return this.#options.metadataStore.unlessDamaged('an extent', () => extentOfRow(row));
   }
 
   async #tryDefragment(file: FragmentedFile, limits: Limits, done: Repacked): Promise<void> {
-    try {
-      await this.#defragment(file, limits, done);
-    } catch (error) {
-      this.#options.metadataStore.skipDamaged(`inode ${file.content.ino}`, error);
-    }
+    await this.#options.metadataStore.unlessDamaged(`inode ${file.content.ino}`, () => this.#defragment(file, limits, done));
   }
 
   async #defragment(file: FragmentedFile, { from: firstKey, bytesMax }: Limits, done: Repacked): Promise<void> {

@@ -1,12 +1,9 @@
 /** The committed storage classes and groups of disks, in memory. Each change is passed on to the storage layer, which places the blobs. */
-import { DecodeError } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { pages } from '../../index/kv/pages.js';
-import { decodeClass, decodeDiskGroup, type ClassRow } from '../../index/schema/class-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import type { ClassRow } from '../../index/schema/class-rows.js';
+import { loadTable } from '../../index/schema/table-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { STANDARD_CLASS, type ClassNames } from '../api/object-store.js';
 
@@ -27,24 +24,10 @@ export class ClassSet implements ClassNames {
 
   /** Reads the rows, and returns a description of the damage if one cannot be read. */
   async load(index: Pick<IndexStore, 'scan'>): Promise<string | undefined> {
-    let damage: string | undefined;
-    for (const table of [TABLES.storageClass, TABLES.diskGroup])
-      for await (const rows of pages(index, tableRange(table, CHANGE_STEP_ROWS)))
-        for (const row of rows)
-          try {
-            if (table === TABLES.storageClass) {
-              const defined = decodeClass(row);
-              this.#rows.set(defined.number, defined);
-            } else {
-              const { disk, group } = decodeDiskGroup(row);
-              this.#groups.set(disk, group);
-            }
-          } catch (error) {
-            if (!(error instanceof DecodeError)) throw error;
-            damage = `a row of the storage classes cannot be read: ${error.message}`;
-          }
+    const ofClass = await loadTable(index, 'storageClass', (row) => this.#rows.set(row.number, row));
+    const damage = (await loadTable(index, 'diskGroup', ({ disk, group }) => this.#groups.set(disk, group))) ?? ofClass;
     this.#publish();
-    return damage;
+    return damage && `a row of the storage classes cannot be read: ${damage.message}`;
   }
 
   /** True if a class was defined, or STANDARD was redefined. */

@@ -5,7 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Transaction } from '../../index/api/index-store.js';
 import { classOf, conversionKey, decodeConversion, encodeConversion, type ConversionRow } from '../../index/schema/class-rows.js';
@@ -34,14 +34,8 @@ export function queueConversion(change: Watched, row: ConversionRow): void {
 /** Returns an inode's row in the queue. A damaged row counts as one that names no class. */
 export function queuedConversion(from: Pick<Transaction, 'get'>, ino: number): Awaitable<ConversionRow | undefined> {
   const key = conversionKey(ino);
-  return when(from.get(key), (value) => {
-    try {
-      return value && decodeConversion({ key, value });
-    } catch (error) {
-      if (!(error instanceof DecodeError)) throw error;
-      return { ino, storageClass: undefined, bytes: 1 };
-    }
-  });
+  const damaged = { ino, storageClass: undefined, bytes: 1 };
+  return when(from.get(key), (value) => value && (attempt(() => decodeConversion({ key, value })) ?? damaged));
 }
 
 /** Returns the row that queues a file with links. A snapshot may hold data although the file has none left. */
@@ -117,13 +111,5 @@ export class ClassWatch {
 
 /** Reads a row, and takes a damaged one for a missing one. The transaction may be the repair of that row. */
 function orNothing<T>(read: (id: number) => Awaitable<T | undefined>, id: number): Awaitable<T | undefined> {
-  const skip = (error: unknown): undefined => {
-    if (!(error instanceof DecodeError)) throw error;
-  };
-  try {
-    const found = read(id);
-    return found instanceof Promise ? found.catch(skip) : found;
-  } catch (error) {
-    return skip(error);
-  }
+  return attempt(() => read(id));
 }

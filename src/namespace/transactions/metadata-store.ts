@@ -11,25 +11,24 @@ import { must } from '../../base/assert.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { DecodeError } from '../../base/data/bytes.js';
+import { DecodeError, attempt } from '../../base/data/bytes.js';
 import type { Location } from '../../base/data/location.js';
 import { asOperatingError } from '../../base/errors.js';
-import { CHANGE_STEP_ROWS, INDEX_WAITERS_MAX } from '../../base/limits.js';
+import { INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { type Committed, type IndexStore, readOnlyError } from '../../index/api/index-store.js';
-import { pages } from '../../index/kv/pages.js';
 import type { BucketRow } from '../../index/schema/bucket-rows.js';
 import { type DirentRow, decodeDirent } from '../../index/schema/dirent-row.js';
 import { type InodeRow, decodeInode } from '../../index/schema/inode-row.js';
-import { decodePart } from '../../index/schema/object-rows.js';
 import { featuresOf, restoredEpoch } from '../../index/schema/pool-rows.js';
-import { decodeQuota } from '../../index/schema/quota-row.js';
-import { countersKey, direntKey, inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { loadTable } from '../../index/schema/table-rows.js';
+import { countersKey, direntKey, inodeKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { Decoded, TableName } from '../../index/schema/traits.js';
 import { type Counters, decodeCounters } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { isDirectory } from '../api/modes.js';
-import { INODE_CACHE_MAX, QUOTAS_MAX } from '../limits.js';
+import { INODE_CACHE_MAX } from '../limits.js';
 import { ClassSet } from './class-set.js';
 import { ClockWatch } from './clock-watch.js';
 import { runHooks, type InstalledHooks } from './hooks.js';
@@ -127,29 +126,17 @@ export class MetadataStore {
   }
 
   async #loadQuotas(): Promise<string | undefined> {
-    let damage: string | undefined;
-    for (const { key, value } of await this.index.scan(tableRange(TABLES.quota, QUOTAS_MAX + 1)))
-      try {
-        this.quotas.set(parseNumberKey(key), decodeQuota(value));
-      } catch (error) {
-        if (!(error instanceof DecodeError)) throw error;
-        damage = `a quota cannot be read: ${error.message}`;
-      }
-    return damage;
+    const damage = await loadTable(this.index, 'quota', ([ino, quota]) => this.quotas.set(ino, quota));
+    return damage && `a quota cannot be read: ${damage.message}`;
   }
 
   /** Exempts the parts of multipart uploads from the limits on inodes. It follows `load`, and precedes any change. */
   async loadParts(clock: Pick<Clock, 'yield'>): Promise<void> {
     if (this.quotas.size === 0) return;
-    for await (const rows of pages(this.index, tableRange(TABLES.part, CHANGE_STEP_ROWS), clock))
-      for (const row of rows)
-        try {
-          const { ino } = decodePart(row);
-          const value = await this.index.get(inodeKey(ino));
-          if (value !== undefined) this.quotas.loadPart(decodeInode(ino, value));
-        } catch (error) {
-          this.skipDamaged('a part of an upload', error);
-        }
+    await this.eachRow('part', 'a part of an upload', clock, async ({ ino }) => {
+      const value = await this.index.get(inodeKey(ino));
+      if (value !== undefined) this.quotas.loadPart(decodeInode(ino, value));
+    });
   }
 
   /** True if the pool uses the S3 API. See `InodeRow.changes`. */
@@ -282,6 +269,21 @@ export class MetadataStore {
   skipDamaged(what: string, error: unknown): undefined {
     if (!(error instanceof DecodeError)) throw error;
     this.#log('warn', `skipped ${what} because a row of the index is damaged: ${error.message}`);
+  }
+
+  /** Calls `use` for each row of a table, and skips the damaged ones as `skipDamaged` does. */
+  async eachRow<Name extends TableName>(
+    table: Name,
+    what: string,
+    clock: Pick<Clock, 'yield'> | undefined,
+    use: (row: Decoded<Name>) => unknown,
+  ): Promise<void> {
+    await loadTable(this.index, table, use, { clock, onDamage: (error) => this.skipDamaged(what, error) });
+  }
+
+  /** Works like `attempt`, and logs the damage as `skipDamaged` does. */
+  unlessDamaged<T>(what: string, read: () => T): T | undefined {
+    return attempt(read, (error) => this.skipDamaged(what, error));
   }
 
   cachedInode(ino: number): InodeRow | undefined {

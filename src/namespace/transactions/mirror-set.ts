@@ -2,13 +2,10 @@
 import { LRUCache } from 'lru-cache';
 import { repeat, when, type Awaitable } from '../../base/async/awaitable.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { DecodeError } from '../../base/data/bytes.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { INODE_HIDDEN, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import { decodeMirror, type MirrorRow } from '../../index/schema/mirror-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import type { MirrorRow } from '../../index/schema/mirror-rows.js';
+import { loadTable } from '../../index/schema/table-rows.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import { isDirectory } from '../api/modes.js';
 import { MirrorError } from '../api/mirror-error.js';
@@ -125,18 +122,11 @@ export class MirrorSet extends ReadOnlyTrees<MirrorRow> {
 
   /** Reads the rows, and returns a description of the damage if one cannot be read. */
   async load(index: Pick<IndexStore, 'scan'>): Promise<string | undefined> {
-    let damage: string | undefined;
-    for await (const rows of pages(index, tableRange(TABLES.replica, CHANGE_STEP_ROWS)))
-      for (const row of rows)
-        try {
-          const mirror = decodeMirror(row);
-          this.set(mirror.directory, mirror);
-          this.interrupt(mirror.directory);
-        } catch (error) {
-          if (!(error instanceof DecodeError)) throw error;
-          damage = `the row of a mirror cannot be read: ${error.message}`;
-        }
-    return damage;
+    const damage = await loadTable(index, 'replica', (mirror) => {
+      this.set(mirror.directory, mirror);
+      this.interrupt(mirror.directory);
+    });
+    return damage && `the row of a mirror cannot be read: ${damage.message}`;
   }
 
   override set(directory: number, row: MirrorRow | undefined): void {

@@ -6,21 +6,11 @@
  * quotas pays only for one test of `size` in each transaction.
  */
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
-import { DecodeError } from '../../base/data/bytes.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { UNCHARGED, type InodeRow } from '../../index/schema/inode-row.js';
-import {
-  decodeOwnerQuota,
-  encodeOwnerQuota,
-  ownerQuotaKey,
-  parseOwnerId,
-  parseOwnerQuotaKey,
-  type OwnerId,
-  type OwnerQuotaRow,
-} from '../../index/schema/quota-row.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { encodeOwnerQuota, ownerQuotaKey, parseOwnerId, type OwnerId, type OwnerQuotaRow } from '../../index/schema/quota-row.js';
+import { loadTable } from '../../index/schema/table-rows.js';
 import { QuotaError } from '../api/quota-error.js';
-import { QUOTAS_MAX } from '../limits.js';
 import { exceededLimit, isPart, limitOfGrowth, NOTHING, type Usage } from './quotas.js';
 
 export type Owned = Pick<InodeRow, 'uid' | 'gid' | 'writer' | 'links'>;
@@ -71,15 +61,8 @@ export class OwnerQuotas {
 
   /** @returns why the quotas cannot be trusted, if so */
   async load(index: Pick<IndexStore, 'scan'>): Promise<string | undefined> {
-    let damage: string | undefined;
-    for (const { key, value } of await index.scan(tableRange(TABLES.ownerQuota, QUOTAS_MAX + 1)))
-      try {
-        this.rows.set(parseOwnerQuotaKey(key), decodeOwnerQuota(value));
-      } catch (error) {
-        if (!(error instanceof DecodeError)) throw error;
-        damage = `a quota cannot be read: ${error.message}`;
-      }
-    return damage;
+    const damage = await loadTable(index, 'ownerQuota', ([owner, quota]) => this.rows.set(owner, quota));
+    return damage && `a quota cannot be read: ${damage.message}`;
   }
 
   /** Returns the owners of an inode that have a quota. */

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeInode, type InodeRow, hasName } from '../../index/schema/inode-row.js';
@@ -55,15 +55,8 @@ export class SnapshotSet {
   /** Reads the rows, and returns a description of the damage if one cannot be read. */
   async load(): Promise<string | undefined> {
     let damage: string | undefined;
-    const decoded = <T>(decode: () => T): T | undefined => {
-      try {
-        return decode();
-      } catch (error) {
-        if (!(error instanceof DecodeError)) throw error;
-        damage = `a row of the snapshots cannot be read: ${error.message}`;
-        return undefined;
-      }
-    };
+    const decoded = <T>(decode: () => T): T | undefined =>
+      attempt(decode, ({ message }) => (damage = `a row of the snapshots cannot be read: ${message}`));
     const all: SnapshotRow[] = [];
     for await (const rows of pages(this.index, tableRange(TABLES.snapshot, CHANGE_STEP_ROWS)))
       for (const row of rows) {
@@ -72,7 +65,7 @@ export class SnapshotSet {
         if (snapshot !== undefined) all.push(snapshot);
       }
     const [last] = await this.index.scan({ ...tableRange(TABLES.change, 1), reverse: true });
-    if (last !== undefined) this.#highestId = highestIdIn(last.key);
+    if (last !== undefined) this.#highestId = attempt(() => parseChangeKey(last.key).id) ?? Infinity;
     this.#replaceAll(all);
     const value = await this.index.get(snapshotTotalsKey());
     if (value !== undefined) this.totals = decoded(() => decodeSnapshotTotals(value)) ?? this.totals;
@@ -170,35 +163,17 @@ export class SnapshotSet {
   }
 }
 
-/** @param key the last key of the table of changes */
-function highestIdIn(key: Uint8Array): number {
-  try {
-    return parseChangeKey(key).id;
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return Infinity;
-  }
-}
-
 /** A damaged row gets a value that is no inode. */
 function savedInode(row: Row): { id: number; value: Buffer | undefined } {
-  try {
-    return decodeSavedRow(row);
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return { id: parseSavedRowKey(row.key).id, value: Buffer.alloc(0) };
-  }
+  return attempt(() => decodeSavedRow(row)) ?? { id: parseSavedRowKey(row.key).id, value: Buffer.alloc(0) };
 }
 
 /** Returns how much of a content an inode row shows. A damaged row may show all, and must not keep the file from being changed. */
 async function sizeShown(ino: number, generation: number, value: Buffer, isVersion: () => Promise<boolean>): Promise<number> {
-  try {
-    const row = decodeInode(ino, value);
-    return row.links > 0 && row.generation === generation && (hasName(row) || (await isVersion())) ? row.size : 0;
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return FILE_BYTES_MAX;
-  }
+  const row = attempt(() => decodeInode(ino, value));
+  const isShown = row && row.links > 0 && row.generation === generation && (hasName(row) || (await attempt(isVersion)));
+  if (row === undefined || isShown === undefined) return FILE_BYTES_MAX;
+  return isShown ? row.size : 0;
 }
 
 /** Stands for a snapshot whose row is damaged or lost. */

@@ -9,7 +9,7 @@
  *   set ──▶ counting ──every directory below was walked──▶ active ──clear, or the directory goes──▶ clearing ──no inode is marked any more──▶ (gone)
  *               └──────────────────────────────clear───────────────────────────────────────────────────▲
  */
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
@@ -243,12 +243,7 @@ async function takeIn(change: MetadataTransaction, quota: number, ino: Ino): Pro
 
 /** Returns undefined if the row is damaged. */
 function markOf({ key, value }: Row): number | undefined {
-  try {
-    return decodeInode(parseNumberKey(key), value).quota;
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return undefined;
-  }
+  return attempt(() => decodeInode(parseNumberKey(key), value).quota);
 }
 
 async function sweepStep(change: MetadataTransaction, cleared: ReadonlySet<number>, marked: readonly Ino[], end: boolean): Promise<void> {

@@ -8,7 +8,7 @@ import {
   replicationKey,
   type ReplicationRow,
 } from '../../index/schema/outbox-rows.js';
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket, Metadata } from '../../namespace/api/object-store.js';
 import { replicationRuleFor, rulesOf, selects } from '../../namespace/api/outbox.js';
@@ -31,12 +31,7 @@ export const NOT_REPLICATED: ReplicationRow = { isReplica: false, copies: [] };
 /** A damaged row must not keep a version from being changed. At worst, the version is copied again. */
 export async function readReplication(from: Pick<MetadataTransaction, 'get'>, key: Buffer): Promise<ReplicationRow> {
   const value = await from.get(key);
-  try {
-    return value === undefined ? NOT_REPLICATED : decodeReplication({ value });
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return NOT_REPLICATED;
-  }
+  return (value && attempt(() => decodeReplication({ value }))) ?? NOT_REPLICATED;
 }
 
 export function tagsIn(metadata: Metadata): Map<string, string> {

@@ -1,9 +1,7 @@
 /** Keeps the targets and the ends of their queues in memory. The rows of a queue have consecutive numbers, and leave it in order. */
 import { must } from '../../base/assert.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
 import {
-  decodeTarget,
   encodeEvent,
   encodeReplication,
   encodeTarget,
@@ -15,7 +13,6 @@ import {
   targetKey,
   type TargetRow,
 } from '../../index/schema/outbox-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
@@ -35,14 +32,9 @@ export class Queues {
 
   async load(): Promise<void> {
     const { index } = this.metadataStore;
-    for await (const rows of pages(index, tableRange(TABLES.target, CHANGE_STEP_ROWS)))
-      for (const row of rows)
-        try {
-          const target = decodeTarget(row);
-          this.committed.set(target.name, { target, ...(await endsOf(index, target.name)) });
-        } catch (error) {
-          this.metadataStore.skipDamaged('a target', error);
-        }
+    await this.metadataStore.eachRow('target', 'a target', undefined, async (target) => {
+      this.committed.set(target.name, { target, ...(await endsOf(index, target.name)) });
+    });
   }
 }
 

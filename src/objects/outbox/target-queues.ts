@@ -110,11 +110,7 @@ export class TargetQueues {
     const rows = await metadataStore.index.scan({ ...queuedRange(name, limit), start: queuedKey(name, from) });
     return rows.map((row) => {
       const { number } = parseQueuedKey(row.key);
-      try {
-        return { number, event: decodeEvent(row) };
-      } catch (error) {
-        return { number, event: metadataStore.skipDamaged('an event', error) };
-      }
+      return { number, event: metadataStore.unlessDamaged('an event', () => decodeEvent(row)) };
     });
   }
 

@@ -4,10 +4,8 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { pages } from '../../index/kv/pages.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
-import { decodeEventWalk, encodeEventWalk, eventWalkKey, type EventWalkRow } from '../../index/schema/outbox-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { encodeEventWalk, eventWalkKey, type EventWalkRow } from '../../index/schema/outbox-rows.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
@@ -56,13 +54,7 @@ export class Walks {
 
   async load(): Promise<void> {
     const { metadataStore } = this.#options;
-    for await (const rows of pages(metadataStore.index, tableRange(TABLES.eventWalk, CHANGE_STEP_ROWS)))
-      for (const row of rows)
-        try {
-          this.#remember(decodeEventWalk(row));
-        } catch (error) {
-          metadataStore.skipDamaged('the events of a moved directory', error);
-        }
+    await metadataStore.eachRow('eventWalk', 'the events of a moved directory', undefined, (row) => this.#remember(row));
   }
 
   /** Notes that a directory has moved. If it leaves a tree that is still being walked, its keys had another name before that too. */

@@ -33,11 +33,7 @@ export async function requireLoans({ metadataStore, changes, checkWritable }: Lo
 
 /** Returns undefined if the row is absent or damaged. */
 export function readable<T>({ metadataStore }: LoanParts, bytes: Buffer | undefined, decode: (bytes: Buffer) => T): T | undefined {
-  try {
-    return bytes && decode(bytes);
-  } catch (error) {
-    return metadataStore.skipDamaged('a loan', error);
-  }
+  return metadataStore.unlessDamaged('a loan', () => bytes && decode(bytes));
 }
 
 const unconnected = (): OperatingError =>

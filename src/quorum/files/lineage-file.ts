@@ -2,7 +2,7 @@
  * The file that holds a disk's lineage record. Its two slots are overwritten alternately, so a torn write leaves the previous record, and
  * an update needs no free space. Reading needs no lock. The caller of `writeLineage` holds the disk's lock.
  */
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import { isErrno } from '../../base/errors.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { decodeLineage, encodeLineage, LINEAGE_SLOT_BYTES, type LineageRecord, type LineageSlot } from '../format/lineage-record.js';
@@ -22,13 +22,8 @@ export interface StoredLineage {
 
 async function readSlot(file: DiskFile, index: number, identity: VoterIdentity): Promise<LineageSlot | undefined> {
   const bytes = await file.read(index * LINEAGE_SLOT_BYTES, LINEAGE_SLOT_BYTES);
-  try {
-    const slot = decodeLineage(bytes, identity);
-    return slot.sequence % 2 === index ? slot : undefined;
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined;
-    throw error;
-  }
+  const slot = attempt(() => decodeLineage(bytes, identity));
+  return slot !== undefined && slot.sequence % 2 === index ? slot : undefined;
 }
 
 /** @throws OperatingError if the disk fails. A read error in one slot counts as damage of that slot. */

@@ -1,6 +1,6 @@
 /** Verifies the log, mark and promise of an online voter. It reads them from the media as recovery would, and changes nothing. */
 import type { Buffer } from 'node:buffer';
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { damageOf, dropCache, readWhole } from '../../disk/device/media.js';
 import {
@@ -59,11 +59,5 @@ async function readOnce({ disk, identity, epoch, writer }: VoterFiles): Promise<
 }
 
 function decodes(bytes: Buffer, decode: (bytes: Buffer) => unknown): boolean {
-  try {
-    decode(bytes);
-    return true;
-  } catch (error) {
-    if (error instanceof DecodeError) return false;
-    throw error;
-  }
+  return attempt(() => [decode(bytes)]) !== undefined;
 }

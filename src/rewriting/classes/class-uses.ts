@@ -37,13 +37,7 @@ const USES: readonly (readonly [Table, string, (row: Row) => number | undefined]
 
 async function* decoded<T>(metadataStore: MetadataStore, clock: Clock, table: Table, decode: (row: Row) => T): AsyncGenerator<T[]> {
   for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), clock))
-    yield rows.flatMap((row) => {
-      try {
-        return [decode(row)];
-      } catch (error) {
-        return metadataStore.skipDamaged('a row', error) ?? [];
-      }
-    });
+    yield rows.flatMap((row) => metadataStore.unlessDamaged('a row', () => [decode(row)]) ?? []);
 }
 
 /** Returns why a class other than STANDARD is still needed, or undefined if it is not. */

@@ -2,7 +2,7 @@
  * Applies changes of class to existing inodes, in bounded steps that continue after a crash. The steps move no data: they set the class in
  * inode rows and fill the queue of conversions. Changes are applied in the order in which they were made, so the later of two wins.
  */
-import { DecodeError } from '../../base/data/bytes.js';
+import { attempt } from '../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { classOf, classWalkKey, decodeClassWalk, encodeClassWalk, withClass, type ClassWalkRow } from '../../index/schema/class-rows.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
@@ -77,7 +77,7 @@ export class WalkStep {
       if (first === undefined) return false;
       this.visited++;
       this.#below.clear();
-      const row = await this.#skipping('a change of class', () => decodeClassWalk(first));
+      const row = await this.metadataStore.unlessDamaged('a change of class', () => decodeClassWalk(first));
       const cursor = row && (await this.#advance(row));
       if (row === undefined || cursor === undefined) change.delete(first.key);
       else putWalk(change, { ...row, cursor });
@@ -99,17 +99,8 @@ export class WalkStep {
     }
   }
 
-  /** A damaged row must not keep the rest of a walk from being applied. */
-  async #skipping<T>(what: string, read: () => T | Promise<T>): Promise<T | undefined> {
-    try {
-      return await read();
-    } catch (error) {
-      return this.metadataStore.skipDamaged(what, error);
-    }
-  }
-
   #inode(ino: number): Promise<InodeRow | undefined> {
-    return this.#skipping(`inode ${ino}`, () => this.change.inode(ino));
+    return this.metadataStore.unlessDamaged(`inode ${ino}`, () => this.change.inode(ino));
   }
 
   /** The transaction queues the conversion by itself. */
@@ -127,7 +118,7 @@ export class WalkStep {
     const entries = await this.change.scan(orderRange(ino, cursor, limit));
     this.visited += entries.length;
     for (const { value } of entries) {
-      const entry = await this.#skipping('an entry', () => decodeOrder(value));
+      const entry = await this.metadataStore.unlessDamaged('an entry', () => decodeOrder(value));
       if (entry?.type !== S_IFDIR && entry?.type !== S_IFREG) continue;
       const marked = await this.#mark(entry.ino, storageClass);
       if (entry.type === S_IFDIR && marked?.size !== 0) putWalk(this.change, { ...part, ino: entry.ino, cursor: 0 });
@@ -140,7 +131,7 @@ export class WalkStep {
     const rows = await this.change.scan({ ...tableRange(TABLES.versionLink, PATH_ROWS), start: versionLinkKey(cursor) });
     this.visited += 2 * rows.length;
     for (const row of rows)
-      await this.#skipping('an older version', async () => {
+      await this.metadataStore.unlessDamaged('an older version', async () => {
         const { ino, bucket, key } = decodeVersionLink(row);
         const isBelow =
           (await this.#isBelow(bucket, top)) ||
@@ -156,7 +147,8 @@ export class WalkStep {
     const rows = await this.change.scan({ start: savedRowKey(inodeKey(cursor), 0), end, limit: PATH_ROWS });
     this.visited += 2 * rows.length;
     const inodes = new Set<number>();
-    for (const row of rows) await this.#skipping('a saved inode', () => inodes.add(parseNumberKey(decodeSavedRow(row).key)));
+    for (const row of rows)
+      await this.metadataStore.unlessDamaged('a saved inode', () => inodes.add(parseNumberKey(decodeSavedRow(row).key)));
     for (const ino of inodes) {
       if (((await this.#inode(ino))?.links ?? 0) > 0) continue;
       const row = await this.#lastSaved(ino);
@@ -167,7 +159,7 @@ export class WalkStep {
   }
 
   #lastSaved(ino: number): Promise<InodeRow | undefined> {
-    return this.#skipping(`the saved inode ${ino}`, () => lastSavedInode(this.change, ino));
+    return this.metadataStore.unlessDamaged(`the saved inode ${ino}`, () => lastSavedInode(this.change, ino));
   }
 
   /** Follows the parents of a directory, also of one that only snapshots have. */
@@ -209,10 +201,5 @@ export class WalkStep {
 
 /** A damaged key counts as one of the inode `otherwise`. */
 function inodeOfExtent(key: Buffer, otherwise: number): number {
-  try {
-    return parseExtentKey(key).ino;
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return otherwise;
-  }
+  return attempt(() => parseExtentKey(key).ino) ?? otherwise;
 }

@@ -36,11 +36,7 @@ export class HashTable {
   }
 
   #decoded<T>(decode: (bytes: Buffer) => T, bytes: Buffer | undefined): T | undefined {
-    try {
-      return bytes && decode(bytes);
-    } catch (error) {
-      return this.parts.metadataStore.skipDamaged('a row of deduplication', error);
-    }
+    return this.parts.metadataStore.unlessDamaged('a row of deduplication', () => bytes && decode(bytes));
   }
 
   /**
