@@ -7,7 +7,7 @@
  */
 import { constants, link, mkdir, open, readdir, rename, rm, rmdir, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { asOperatingError, ignoreFailure, OperatingError } from './errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from './errors.js';
 
 const { O_APPEND, O_CREAT, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, O_WRONLY } = constants;
 
@@ -20,7 +20,11 @@ let temporaries = 0;
 
 const pathOf = ({ fd }: FileHandle): string => `/proc/self/fd/${fd}`;
 const beside = (path: string): string => join(dirname(path), `.ostraka-${process.pid}-${++temporaries}`);
-const isThere = async (path: string): Promise<boolean> => (await stat(path).catch(ignoreFailure)) !== undefined;
+
+/** Returns false also if the path cannot be examined. */
+export function exists(path: string): Promise<boolean> {
+  return stat(path).then(() => true, orElse(false));
+}
 
 /** Returns the owner of a path if this process is root's and the path is another user's. */
 export async function otherOwner(path: string): Promise<Owner | undefined> {
@@ -60,7 +64,7 @@ export async function createTemporary(path: string, mode: number): Promise<FileH
 /** In another user's directory, creates an empty private file unless it exists. If that fails, the caller's own open reports the cause. */
 export async function prepareFile(path: string): Promise<void> {
   await forOwner(path, async (pinned, owner) => {
-    if (await isThere(pinned)) return;
+    if (await exists(pinned)) return;
     const temporary = beside(pinned);
     await (await createAs(temporary, 0o600, owner)).close();
     await link(temporary, pinned).finally(() => rm(temporary));
@@ -82,9 +86,9 @@ export async function openToAppend(path: string, flags = O_WRONLY | O_APPEND | O
 
 /** Creates a private directory and its parents, unless it exists. */
 export async function makePrivateDirectory(path: string): Promise<void> {
-  if (!(await isThere(dirname(path)))) await makePrivateDirectory(dirname(path));
+  if (!(await exists(dirname(path)))) await makePrivateDirectory(dirname(path));
   await forOwner(path, async (pinned, { uid, gid }) => {
-    if (await isThere(pinned)) return;
+    if (await exists(pinned)) return;
     const temporary = beside(pinned);
     await mkdir(temporary, 0o700);
     const made = await open(temporary, O_DIRECTORY | O_NOFOLLOW);
@@ -94,7 +98,7 @@ export async function makePrivateDirectory(path: string): Promise<void> {
     } finally {
       await made.close();
     }
-    if (await isThere(pinned)) await rmdir(temporary);
+    if (await exists(pinned)) await rmdir(temporary);
     else await rename(temporary, pinned);
   }).catch(ignoreFailure);
   await mkdir(path, { recursive: true, mode: 0o700 });

@@ -5,7 +5,7 @@
  * The directories for sockets and journals are checked to be private to the user (mode 0700), because any user can write to `/tmp` and
  * `/dev/shm`.
  */
-import { chmod, lstat, mkdir, open, readlink, rename, rm, stat, statfs, symlink, writeFile } from 'node:fs/promises';
+import { chmod, lstat, mkdir, open, readlink, rename, rm, statfs, symlink, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { systemRandom } from '../base/async/clock.js';
@@ -108,11 +108,6 @@ export async function ensureStateFolder(path: string): Promise<void> {
     if (found?.isDirectory() === true && found.uid === owner.uid) return;
   }
   await ensureFolder(path, true);
-}
-
-/** Returns false also if the path cannot be examined. */
-export function exists(path: string): Promise<boolean> {
-  return stat(path).then(() => true, orElse(false));
 }
 
 /** Makes the creation, renaming and removal of a directory's entries durable. */

@@ -5,6 +5,7 @@ import { join, relative } from 'node:path';
 import { orElse, refuse } from '../base/errors.js';
 import { GiB, MiB } from '../base/limits.js';
 import { parseSize } from '../base/values/size.js';
+import { parseMountTable } from '../frontend/fuse/mount-table.js';
 import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from './limits.js';
 import type { CachePlan } from './settings.js';
 
@@ -21,20 +22,19 @@ const DEFAULT_WRITE_BACK_BYTES_MAX = 64 * MiB;
 const STEP_BYTES = 8 * MiB;
 
 const HIERARCHIES = [
-  { member: /^0::(.*)$/m, mount: / - cgroup2 /, files: ['memory.max', 'memory.high'] },
-  { member: /^\d+:[^:\n]*\bmemory\b[^:\n]*:(.*)$/m, mount: / - cgroup \S+ \S*\bmemory\b/, files: ['memory.limit_in_bytes', 'memory.stat'] },
+  { member: /^0::(.*)$/m, mount: /^cgroup2 /, files: ['memory.max', 'memory.high'] },
+  { member: /^\d+:[^:\n]*\bmemory\b[^:\n]*:(.*)$/m, mount: /^cgroup \S*\bmemory\b/, files: ['memory.limit_in_bytes', 'memory.stat'] },
 ];
 
 /** Returns the least of the machine's memory and the limits of this process's cgroup and its parents. */
 export async function systemMemoryBytes(root = '/', machineBytes = totalmem()): Promise<number> {
   const read = (...path: string[]): Promise<string> => readFile(join(root, ...path), 'utf8').catch(orElse(''));
-  const [groups, mounts] = [await read('proc/self/cgroup'), (await read('proc/self/mountinfo')).split('\n')];
-  const unescaped = (field: string): string => field.replace(/\\([0-7]{3})/g, (_, code: string) => String.fromCharCode(parseInt(code, 8)));
+  const groups = await read('proc/self/cgroup');
+  const mounts = parseMountTable(await readFile(join(root, 'proc/self/mountinfo'), 'latin1').catch(orElse('')));
   let bytes = machineBytes;
   for (const { member, mount, files } of HIERARCHIES)
-    for (const line of mounts.filter((each) => mount.test(each))) {
+    for (const { root: top, mountpoint } of mounts.filter(({ type, options }) => mount.test(`${type} ${options}`))) {
       // A container may see only a part of the hierarchy. In version 1, memory.stat includes the limits of hidden parents.
-      const [top = '/', mountpoint = ''] = line.split(' ').slice(3, 5).map(unescaped);
       const names = relative(top, member.exec(groups)?.[1] ?? '/').split('/');
       for (let depth = 0; depth <= names.length && names[0] !== '..'; depth++)
         for (const file of files) {

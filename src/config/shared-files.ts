@@ -7,7 +7,8 @@ import { readdir, readFile, realpath, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { checksum } from '../base/native/checksums.js';
 import { asOperatingError, orElse } from '../base/errors.js';
-import { exists, journalFolder, type Folders, type PoolIdentity } from './folders.js';
+import { exists } from '../base/owned-files.js';
+import { journalFolder, type Folders, type PoolIdentity } from './folders.js';
 
 export type SharedKind = 'journal' | 'mount' | 'written' | 'outdated' | 'ghosts' | 'view' | 'working';
 

@@ -41,7 +41,7 @@ import { pathsOf } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
 import type { PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
-import { SERVE } from '../process/launch.js';
+import { SERVE, SERVED_BACKUP } from '../process/launch.js';
 import { loopDelay, measureLoop } from '../process/loop-delay.js';
 import { ownCaches } from '../process/own-memory.js';
 import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
@@ -449,7 +449,7 @@ export class Daemon {
       },
       restart: (command) => this.handOver(command).then(() => served),
       stop: async (lazy) => {
-        if (!served) this.#needMount();
+        if (!served && !(lazy && this.#work === SERVED_BACKUP)) this.#needMount();
         const stalled = watchStalls(pool.diskSet);
         await this.stop(lazy);
         return { stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served };

@@ -1,6 +1,7 @@
 /** Opens the place of a disk, which is a directory or the address of an S3 store. The daemon and the commands open disks only through here. */
 import { join, resolve } from 'node:path';
 import { systemClock } from '../base/async/clock.js';
+import type { Capacity } from './device/disk.js';
 import { openNativeDirectory, type NativeDirectory } from './device/native-disk.js';
 import { isStoreAddress, type DiskOpener } from './identity/disk-opener.js';
 import { combinedOpener, objectOpener, openObjectDirectory } from './object/object-opener.js';
@@ -29,4 +30,10 @@ export function placeOpener(): DiskOpener {
 /** Opens a place without writing or locking anything. It offers more than `DiskOpener.openDirectory` promises. */
 export async function openPlace(place: string): Promise<OpenPlace> {
   return isStoreAddress(place) ? openObjectDirectory(await connectS3(place)) : openNativeDirectory(place);
+}
+
+/** It writes nothing. */
+export async function capacityAt(directory: string): Promise<Capacity> {
+  const place = await openPlace(directory);
+  return place.capacity().finally(() => place.close());
 }

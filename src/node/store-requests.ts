@@ -6,6 +6,7 @@ import type { AnyRequest } from '../admin/api/operation.js';
 import type { DiskAnswer } from '../admin/disks/operations.js';
 import type { ControlClient } from '../admin/socket/control-client.js';
 import { OperatingError } from '../base/errors.js';
+import { siblingAddress } from '../cluster/api/partition-name.js';
 import { checkNodesKnow } from '../cluster/registry/node-features.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
@@ -13,7 +14,7 @@ import { isStoreAddress } from '../disk/identity/disk-opener.js';
 import { normaliseStoreAddress, parseStoreAddress, storesOverlap } from '../disk/s3/address.js';
 import type { DiskReport } from '../monitoring/api/status-report.js';
 import { notAStore } from '../pool/members/store-disks.js';
-import { partitionAddress, siblingAddress } from './partition/create-partition.js';
+import { partitionAddress } from './partition/create-partition.js';
 
 /** Runs `work` with a connection to the leader of a partition. */
 export type AskLeader = <T>(partition: number, work: (leader: ControlClient) => Promise<T>) => Promise<T>;

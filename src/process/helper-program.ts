@@ -13,7 +13,8 @@ import { limitWait, systemClock, type Cancel } from '../base/async/clock.js';
 import { asOperatingError, crashOnBug, errnoName, OperatingError, orElse } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { exists, ownUid } from '../config/folders.js';
+import { exists } from '../base/owned-files.js';
+import { ownUid } from '../config/folders.js';
 
 /** smartctl prints a few kilobytes. Further output is read and dropped. */
 const OUTPUT_CHARACTERS_MAX = 256 * 1024;

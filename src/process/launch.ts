@@ -53,6 +53,8 @@ const DAEMON_ENVIRONMENT = {
 
 /** The verb whose daemon has no mount, but outlives the command as the daemon of a mount does. */
 export const SERVE = 'serve';
+/** The work of a daemon that has opened a closed pool for another machine's backup. It gives way to a mount or a server. */
+export const SERVED_BACKUP = 'backup serve';
 
 export const launchMessageSchema = v.union([
   /** Sent before each step that may be slow. */

@@ -3,14 +3,15 @@
  * that verbs need: refusing a mounted pool, waiting for a daemon to exit, and removing a dead daemon's mount.
  */
 import { readFile } from 'node:fs/promises';
-import { systemClock } from '../../base/async/clock.js';
-import { describeProcess } from '../../base/describe-process.js';
-import { crashOnBug, isErrno, OperatingError, orElse, asOperatingError } from '../../base/errors.js';
+import { systemClock, resultWithin } from '../../base/async/clock.js';
+import { describeProcess, processTitle } from '../../base/describe-process.js';
+import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { nodeNotRunning } from '../../config/cluster-settings.js';
 import type { Folders } from '../../config/folders.js';
 import type { PoolDefinition } from '../../config/pool-definition.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
+import { SERVED_BACKUP } from '../../process/launch.js';
 import type { Client } from '../operations.js';
 import { reachDaemon } from '../socket/control-client.js';
 
@@ -18,7 +19,7 @@ const EXIT_POLL_MS = 20;
 /** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
 const OWNER_LIMIT_MS = 10_000;
 /** A daemon that has opened the pool for another machine's backup can be stopped only once it has finished its start. */
-const [SERVED_BACKUP, SERVED_BACKUP_LIMIT_MS] = ['backup serve', 600_000];
+const SERVED_BACKUP_LIMIT_MS = 600_000;
 const OWNER_POLL_MS = 250;
 
 /** Asks the daemon for the status, or examines the disks if no daemon runs. */
@@ -63,7 +64,7 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition, st
   if (status === undefined) return;
   const { daemon_pid: pid, mountpoint, work } = status;
   // Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes by itself.
-  if (pid !== null && staysOpen && work === SERVED_BACKUP) return stopDaemon(folders, definition, pid);
+  if (pid !== null && staysOpen && work === SERVED_BACKUP) return stopServedBackup(folders, definition);
   if (pid !== null && work !== null)
     throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
       hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
@@ -79,14 +80,13 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition, st
 }
 
 /** A failure means that the daemon is already closing. The locks on the disks cover that time. */
-async function stopDaemon(folders: Folders, definition: PoolDefinition, pid: number): Promise<void> {
+async function stopServedBackup(folders: Folders, definition: PoolDefinition): Promise<void> {
   const client = await reachDaemon(folders, definition);
   try {
     // Another daemon may have taken its place.
-    if (client === undefined || (await requestStatus(client)).daemon_pid !== pid) return;
-    // A daemon that is open for a command refuses the request `stop`.
-    process.kill(pid, 'SIGTERM');
-    await waitForExit(pid);
+    if (client === undefined || (await requestStatus(client)).work !== SERVED_BACKUP) return;
+    const stopped = client.request({ verb: 'stop', lazy: true }).then(() => client.ended());
+    await resultWithin(OWNER_LIMIT_MS, stopped.catch(crashOnBug));
   } catch (error) {
     crashOnBug(error);
   } finally {
@@ -105,15 +105,19 @@ export async function openWhenFree<T>(
   staysOpen: boolean,
   open: () => Promise<T>,
 ): Promise<T> {
-  for (const startMs = systemClock.monotonicMs(); ; await systemClock.sleep(OWNER_POLL_MS)) {
+  const startMs = systemClock.monotonicMs();
+  for (let limitMs = OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_POLL_MS)) {
     await refuseServedPool(folders, definition, staysOpen);
     try {
       await refuseWaitingMount(definition);
       return await open();
     } catch (error) {
       if (!isErrno(error, 'EBUSY')) throw error;
-      const yields = staysOpen && asOperatingError(error).message.includes(`(ostraka ${SERVED_BACKUP} `);
-      if (systemClock.monotonicMs() - startMs > (yields ? SERVED_BACKUP_LIMIT_MS : OWNER_LIMIT_MS)) throw error;
+      const owner = staysOpen ? await ownerOf(definition) : undefined;
+      const waitedMs = systemClock.monotonicMs() - startMs;
+      if (owner !== undefined && (await processTitle(owner)).startsWith(`ostraka ${SERVED_BACKUP} `))
+        limitMs = Math.min(waitedMs + OWNER_LIMIT_MS, SERVED_BACKUP_LIMIT_MS);
+      if (waitedMs > limitMs) throw error;
     }
   }
 }
@@ -144,17 +148,22 @@ export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinitio
  * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its reach.
  * @throws OperatingError EBUSY if a process has locked the pool's disks
  */
-export async function refuseOpenPool({ name, poolId, members, cluster }: PoolDefinition): Promise<void> {
-  // The stores of a cluster have no locks.
-  if (cluster !== undefined) return;
-  const { lockOwner } = await import('../../pool/members/inspect.js');
-  // Check all disks concurrently, because each hung disk takes 30 seconds.
-  const owners = await Promise.all(members.map(({ directory }) => lockOwner(directory, poolId)));
-  const owner = owners.find((pid) => pid !== undefined);
+export async function refuseOpenPool(definition: PoolDefinition): Promise<void> {
+  const [{ name }, owner] = [definition, await ownerOf(definition)];
   if (owner === undefined) return;
   throw new OperatingError('EBUSY', `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`, {
     hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
   });
+}
+
+/** Returns the process that has locked the pool's disks. */
+async function ownerOf({ poolId, members, cluster }: PoolDefinition): Promise<number | undefined> {
+  // The stores of a cluster have no locks.
+  if (cluster !== undefined) return undefined;
+  const { lockOwner } = await import('../../pool/members/inspect.js');
+  // Check all disks concurrently, because each hung disk takes 30 seconds.
+  const owners = await Promise.all(members.map(({ directory }) => lockOwner(directory, poolId)));
+  return owners.find((pid) => pid !== undefined);
 }
 
 /** A mount point whose directory is gone is not mounted. */

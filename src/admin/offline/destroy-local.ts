@@ -2,8 +2,9 @@
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
+import { exists } from '../../base/owned-files.js';
 import { removeDestroyRecord, type DestroyRecord } from '../../config/destroy-record.js';
-import { daemonPaths, exists, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../../config/folders.js';
+import { daemonPaths, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../../config/folders.js';
 import { definitionPath } from '../../config/pool-definition.js';
 import { adoptSharedPath } from '../../config/shared-files.js';
 import { openNativeDirectory } from '../../disk/device/native-disk.js';

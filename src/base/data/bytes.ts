@@ -263,13 +263,11 @@ function passDamage(error: unknown, onDamage?: OnDamage): undefined {
   onDamage?.(error);
 }
 
-/** Returns the result of `decode`, or undefined if it throws a DecodeError or returns a promise that rejects with one. */
-export function attempt<T>(decode: () => Promise<T>, onDamage?: OnDamage): Promise<T | undefined> | undefined;
-export function attempt<T>(decode: () => T, onDamage?: OnDamage): T | undefined;
-export function attempt(decode: () => unknown, onDamage?: OnDamage): unknown {
+/** Returns the result of `decode`, or undefined after a DecodeError. A promise must be awaited, and then gives the same. */
+export function attempt<T>(decode: () => T, onDamage?: OnDamage): T | undefined {
   try {
     const result = decode();
-    return result instanceof Promise ? result.catch((error: unknown) => passDamage(error, onDamage)) : result;
+    return result instanceof Promise ? (result.catch((error: unknown) => passDamage(error, onDamage)) as T) : result;
   } catch (error) {
     return passDamage(error, onDamage);
   }

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { exists } from '../../config/folders.js';
+import { exists } from '../../base/owned-files.js';
 import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
 import { type KeyContext, credentialName } from './key-context.js';
 

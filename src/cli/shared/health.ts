@@ -2,7 +2,7 @@
 import { requestStatus, poolStatus } from '../../admin/client/pool-status.js';
 import type { Client } from '../../admin/operations.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionNames } from '../../cluster/api/partition-name.js';
 import { definedPools, readDefinition } from '../../config/pool-definition.js';
 import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Context } from './context.js';
@@ -48,8 +48,7 @@ export async function allPools(context: Context, fails: boolean): Promise<Status
   // An endpoint serves one pool, or the partitions of one cluster.
   const served = remote && (await requestStatus(remote(undefined)));
   if (served !== undefined && served.cluster === undefined) return [served];
-  const { cluster } = served ?? {};
-  const partitions = cluster && Array.from({ length: cluster.partitions }, (_, number) => partitionName(cluster.name, number));
+  const partitions = served?.cluster && partitionNames(served.cluster);
   const reports: StatusReport[] = [];
   for (const name of partitions ?? (await definedPools(folders)))
     try {

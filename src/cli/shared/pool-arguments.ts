@@ -7,7 +7,8 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { exists, type Folders } from '../../config/folders.js';
+import { exists } from '../../base/owned-files.js';
+import type { Folders } from '../../config/folders.js';
 import {
   definedPools,
   definitionPath,

@@ -2,3 +2,13 @@
 export function partitionName(cluster: string, partition: number): string {
   return partition === 0 ? cluster : `${cluster}.${partition}`;
 }
+
+/** Returns the names of a cluster's pools, in the order of their partitions. */
+export function partitionNames({ name, partitions }: { readonly name: string; readonly partitions: number }): string[] {
+  return Array.from({ length: partitions }, (_, number) => partitionName(name, number));
+}
+
+/** Returns the address of a partition in the store in which another has the address `other`. */
+export function siblingAddress(other: string, partition: number): string {
+  return other.replace(/partition-\d+(?=\?|$)/, `partition-${partition}`);
+}

@@ -67,11 +67,6 @@ function putRow(key: Buffer, value: Buffer): Repair {
   };
 }
 
-/** Returns undefined if a row is damaged, which the first pass has reported. */
-async function undamaged<T>(reading: Promise<T>): Promise<{ value: T } | undefined> {
-  return attempt(async () => ({ value: await reading }));
-}
-
 class SnapshotCheck {
   /** The snapshots that have a row, and those that were reported for lacking one. */
   readonly #ids = new Set<number>();
@@ -116,7 +111,8 @@ class SnapshotCheck {
       // A row outlives the snapshot that it was saved for, if an older one needs it.
       if (id < this.#oldest) this.#needs(id);
       await this.#listed(id, key);
-      if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined) await undamaged(this.#checkEntry(key, id, value));
+      if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined)
+        await attempt(() => this.#checkEntry(key, id, value));
     }
   }
 
@@ -164,7 +160,7 @@ class SnapshotCheck {
       if (found.generation < SAVED_GENERATION) continue;
       savedBytes += found.extent.bytes;
       this.#needs(found.generation - SAVED_GENERATION);
-      await undamaged(this.#checkCovered(found));
+      await attempt(() => this.#checkCovered(found));
     }
     return savedBytes;
   }

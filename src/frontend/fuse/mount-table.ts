@@ -21,6 +21,8 @@ export interface MountEntry {
   readonly source: string;
   /** The kernel's flags for this mount, such as "rw,nosuid,nodev". */
   readonly flags: string;
+  /** The options of the file system itself. */
+  readonly options: string;
 }
 
 /** The table writes white space and backslashes as three octal digits. */
@@ -34,13 +36,14 @@ export function parseMountTable(table: string): MountEntry[] {
   for (const line of table.split('\n')) {
     const fields = line.split(' ');
     const dash = fields.indexOf('-', 6);
-    const [type, source = ''] = [fields[dash + 1], fields[dash + 2]];
+    const [type, source = '', options = ''] = fields.slice(dash + 1);
     const [id = '', parentId = '', device, root = '', path, flags = ''] = fields;
     if (device === undefined || path === undefined || type === undefined) continue;
     const text = (field: string): string => Buffer.from(unescaped(field), 'latin1').toString('utf8');
     const tag = (name: string): string | undefined => fields.slice(6, dash).find((field) => field.startsWith(name));
     const propagation = { peerGroup: tag('shared:'), isSlave: tag('master:') !== undefined };
-    entries.push({ id, parentId, root: text(root), ...propagation, mountpoint: text(path), device, type, source: text(source), flags });
+    const texts = { root: text(root), mountpoint: text(path), source: text(source) };
+    entries.push({ id, parentId, ...texts, ...propagation, device, type, flags, options });
   }
   return entries;
 }

@@ -12,7 +12,7 @@ import { ignoreFailure, refuse } from '../../base/errors.js';
 import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { newPartitionKey, notedStampKey, partitionPrefix } from '../../cluster/api/keys.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName, siblingAddress } from '../../cluster/api/partition-name.js';
 import { fencedLeadership } from '../../cluster/etcd/fenced-leadership.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { fencedStores } from '../../cluster/log/guarded-stores.js';
@@ -33,7 +33,7 @@ import { clearMarks } from '../../disk/identity/unfinished.js';
 import { objectOpener } from '../../disk/object/object-opener.js';
 import { parseStoreAddress } from '../../disk/s3/address.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import { eraseCatalog, holdsPartition, siblingAddress, writePartition } from '../partition/create-partition.js';
+import { eraseCatalog, holdsPartition, writePartition } from '../partition/create-partition.js';
 import { readPartition, withWitness } from '../partition/read-partition.js';
 
 const POLL_MS = 250;

@@ -56,11 +56,6 @@ export function partitionAddress(address: string, partition: number, partitions:
   return subAddress(address, `partition-${partition}`, partitions);
 }
 
-/** Returns the address of a partition in the store in which another has the address `other`. */
-export function siblingAddress(other: string, partition: number): string {
-  return other.replace(/partition-\d+(?=\?|$)/, `partition-${partition}`);
-}
-
 /** Returns false if the address is unused, or its creation was not finished. @throws OperatingError ENOTEMPTY if it holds other objects */
 export function holdsPartition(connect: ConnectStore, address: string): Promise<boolean> {
   return withDirectory(objectOpener(connect), address, async (directory) => {

@@ -10,7 +10,7 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import type { Log } from '../../base/log.js';
 import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { BUCKETS_PREFIX, CONFIG_KEY, newPartitionKey, ROLLBACK_KEY } from '../../cluster/api/keys.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName, siblingAddress } from '../../cluster/api/partition-name.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { findHead, forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
 import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';
@@ -23,7 +23,7 @@ import type { Folders } from '../../config/folders.js';
 import { findDefinition, type PoolDefinition, dataPlaces } from '../../config/pool-definition.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { RecoveryOptions } from '../../pool/offline/recover-pool.js';
-import { holdsPartition, partitionAddress, siblingAddress, unpublished } from './create-partition.js';
+import { holdsPartition, partitionAddress, unpublished } from './create-partition.js';
 import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery, type RolledBackLog } from './index-source.js';
 import { takeLocalLock } from './local-lock.js';
 import { partitionKeys } from './partition-keys.js';

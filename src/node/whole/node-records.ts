@@ -2,11 +2,12 @@
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { exists } from '../../base/owned-files.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import type { ClusterSettings } from '../../config/cluster-settings.js';
-import { exists, poolPaths, type Folders } from '../../config/folders.js';
+import { poolPaths, type Folders } from '../../config/folders.js';
 import { findDefinition, readDefinition } from '../../config/pool-definition.js';
 import { deliveryReport } from '../../monitoring/alerts/dispatcher.js';
 import type { Receiver } from '../../monitoring/alerts/receivers.js';

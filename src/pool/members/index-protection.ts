@@ -60,3 +60,11 @@ export function checkPlacement(before: Membership, { group, chooses, isIn, share
       `Add a disk of another ${cause} to the group.`,
     );
 }
+
+/** A disk may fail while the votes move (I15). @throws OperatingError EBUSY if a disk outside the group still votes */
+export function checkPlaced({ members }: Membership, group: string, chooses: Chooses): void {
+  const left = members.find(({ voter, role, number }) => voter && role === 'data' && !chooses(number));
+  if (left === undefined) return;
+  const hint = 'Check the disks of the group with "ostraka status". The vote moves as soon as one of them can take it.';
+  refuse('EBUSY', `disk ${left.number} is still a voter, because the group "${group}" could not take all votes`, hint);
+}

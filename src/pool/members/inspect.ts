@@ -8,7 +8,7 @@ import { LOCK_FILE, openNativeDirectory } from '../../disk/device/native-disk.js
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
 import type { Superblock } from '../../disk/identity/superblock.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { openPlace } from '../../disk/places.js';
+import { openPlace, capacityAt } from '../../disk/places.js';
 import { sharingDevices } from './devices.js';
 
 export interface Inspected {
@@ -63,7 +63,6 @@ export async function lockOwner(directory: string, poolId: string): Promise<numb
 export async function membersSharingDevices(diskSet: DiskSet, state: string): Promise<number[][]> {
   const members = diskSet.members().map(async ({ member, disk }) => ({ ...member, fileSystem: (await disk?.capacity())?.fileSystem }));
   const disks = await Promise.all(members);
-  const opened = await openNativeDirectory(state);
-  const { fileSystem } = await opened.capacity().finally(() => opened.close());
+  const { fileSystem } = await capacityAt(state);
   return sharingDevices([...disks, { number: diskSet.membership.lastNumber + 1, directory: state, zone: undefined, fileSystem }]);
 }

@@ -30,7 +30,7 @@ import { changeMembers } from '../../quorum/change-membership.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
 import { disksOfClass, refuseShortage, usesDisk } from './class-disks.js';
-import { checkPlacement, indexGroup, storeIndexGroup, strongerCode } from './index-protection.js';
+import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextVoterStep, type Chooses } from './voter-placement.js';
 
 export interface MembershipChangerOptions {
@@ -181,7 +181,7 @@ export class MembershipChanger {
 
   /**
    * Moves the votes to a group of disks and keeps them there, or with an empty name lets any disk vote.
-   * @throws OperatingError as `checkPlacement` does
+   * @throws OperatingError as `checkPlacement` and `checkPlaced` do
    */
   placeIndex(group: string): Promise<void> {
     return this.exclusively(async () => {
@@ -190,6 +190,7 @@ export class MembershipChanger {
       if (chooses !== undefined) checkPlacement(this.membership, { group, chooses, shared, isIn: (number) => this.#canVote(number) });
       await storeIndexGroup(this.#options.index, group);
       await this.#settle().finally(() => this.#task.wake(0));
+      if (chooses !== undefined) checkPlaced(this.membership, group, chooses);
     });
   }
 

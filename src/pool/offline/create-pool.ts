@@ -31,10 +31,10 @@ import { ensureFolder, poolPaths, type Folders } from '../../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';
 import { initialisePool } from './initialise-pool.js';
 import { addDefinition, checkPoolName, findDefinition, nameTaken, type PoolDefinition } from '../../config/pool-definition.js';
-import { openPlace, placeOpener } from '../../disk/places.js';
+import { openPlace, placeOpener, capacityAt } from '../../disk/places.js';
 import { indexRisks } from '../members/index-risks.js';
 import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
-import { capacityAt, previewCodes, type SpacePreview } from './space-preview.js';
+import { previewCodes, type SpacePreview } from './space-preview.js';
 
 export interface CreateOptions {
   readonly folders: Folders;

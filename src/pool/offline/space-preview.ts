@@ -2,8 +2,6 @@
 import * as v from 'valibot';
 import { about, count, flag, text, texts, type Infer } from '../../base/data/schemas.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Capacity } from '../../disk/device/disk.js';
-import { openPlace } from '../../disk/places.js';
 import type { Forecast, Layout } from '../../storage/disks/forecast.js';
 
 export const spacePreviewSchema = v.object({
@@ -21,12 +19,6 @@ export const spacePreviewSchema = v.object({
   warnings: texts,
 });
 export type SpacePreview = Infer<typeof spacePreviewSchema>;
-
-/** It writes nothing. */
-export async function capacityAt(directory: string): Promise<Capacity> {
-  const place = await openPlace(directory);
-  return place.capacity().finally(() => place.close());
-}
 
 /** Compares the chosen layouts with the sensible ones on all disks and on each of the groups. */
 export function previewCodes(

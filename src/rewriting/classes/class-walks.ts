@@ -77,7 +77,7 @@ export class WalkStep {
       if (first === undefined) return false;
       this.visited++;
       this.#below.clear();
-      const row = await this.metadataStore.unlessDamaged('a change of class', () => decodeClassWalk(first));
+      const row = this.metadataStore.unlessDamaged('a change of class', () => decodeClassWalk(first));
       const cursor = row && (await this.#advance(row));
       if (row === undefined || cursor === undefined) change.delete(first.key);
       else putWalk(change, { ...row, cursor });
@@ -99,7 +99,7 @@ export class WalkStep {
     }
   }
 
-  #inode(ino: number): Promise<InodeRow | undefined> {
+  async #inode(ino: number): Promise<InodeRow | undefined> {
     return this.metadataStore.unlessDamaged(`inode ${ino}`, () => this.change.inode(ino));
   }
 
@@ -118,7 +118,7 @@ export class WalkStep {
     const entries = await this.change.scan(orderRange(ino, cursor, limit));
     this.visited += entries.length;
     for (const { value } of entries) {
-      const entry = await this.metadataStore.unlessDamaged('an entry', () => decodeOrder(value));
+      const entry = this.metadataStore.unlessDamaged('an entry', () => decodeOrder(value));
       if (entry?.type !== S_IFDIR && entry?.type !== S_IFREG) continue;
       const marked = await this.#mark(entry.ino, storageClass);
       if (entry.type === S_IFDIR && marked?.size !== 0) putWalk(this.change, { ...part, ino: entry.ino, cursor: 0 });
@@ -147,8 +147,7 @@ export class WalkStep {
     const rows = await this.change.scan({ start: savedRowKey(inodeKey(cursor), 0), end, limit: PATH_ROWS });
     this.visited += 2 * rows.length;
     const inodes = new Set<number>();
-    for (const row of rows)
-      await this.metadataStore.unlessDamaged('a saved inode', () => inodes.add(parseNumberKey(decodeSavedRow(row).key)));
+    for (const row of rows) this.metadataStore.unlessDamaged('a saved inode', () => inodes.add(parseNumberKey(decodeSavedRow(row).key)));
     for (const ino of inodes) {
       if (((await this.#inode(ino))?.links ?? 0) > 0) continue;
       const row = await this.#lastSaved(ino);
@@ -158,7 +157,7 @@ export class WalkStep {
     return rows.length < PATH_ROWS ? undefined : Math.max(cursor, ...inodes) + 1;
   }
 
-  #lastSaved(ino: number): Promise<InodeRow | undefined> {
+  async #lastSaved(ino: number): Promise<InodeRow | undefined> {
     return this.metadataStore.unlessDamaged(`the saved inode ${ino}`, () => lastSavedInode(this.change, ino));
   }
 

@@ -48,6 +48,7 @@ t.test('the disk of a directory', async (t) => {
       root: '/',
       peerGroup: undefined,
       isSlave: false,
+      options: '',
       flags: '',
     };
   });

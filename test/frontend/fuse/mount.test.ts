@@ -24,9 +24,19 @@ t.test('the mount table: escapes, optional fields, what covers what', async (t) 
     '38 35 0:46 / /mnt/\xc3\xa4 rw shared:1 master:2 - fuse.ostraka a rw',
     'nonsense',
   ].join('\n');
-  const plain = { parentId: '35', root: '/', peerGroup: undefined, isSlave: false };
+  const plain = { parentId: '35', root: '/', peerGroup: undefined, isSlave: false, options: 'rw' };
   t.same(parseMountTable(text), [
-    { ...plain, isSlave: true, id: '36', mountpoint: '/mnt1', device: '98:0', type: 'ext3', source: '/dev/root', flags: 'rw,noatime' },
+    {
+      ...plain,
+      isSlave: true,
+      id: '36',
+      mountpoint: '/mnt1',
+      device: '98:0',
+      type: 'ext3',
+      source: '/dev/root',
+      flags: 'rw,noatime',
+      options: 'rw,errors=continue',
+    },
     { ...plain, id: '37', mountpoint: '/mnt 1\\', device: '0:45', type: 'fuse.ostraka', source: 'a', flags: 'rw' },
     {
       ...plain,

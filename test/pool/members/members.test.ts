@@ -423,3 +423,22 @@ t.test('a witness whose removal is refused stays in use', { skip: longOnly }, as
   await t.rejects(members.remove(3, false), { message: 'not now' });
   t.same(membersOf(pool), before);
 });
+
+t.test('the index is not reported as moved if the disks of its group fail meanwhile', async (t) => {
+  const rig = await Rig.create(t, 3);
+  const { pool, members } = await rig.open();
+  for (const number of [4, 5, 6]) {
+    await mkdir(rig.disk(number));
+    await members.add({ directory: rig.disk(number), zone: undefined, group: 'ssd' });
+  }
+  // The disks vanish once the first of them has a vote.
+  const all = pool.diskSet.members.bind(pool.diskSet);
+  const failing = t.capture(pool.diskSet, 'members', () => {
+    const first = voters(pool).find((number) => number > 3);
+    return all().filter(({ member: { number } }) => first === undefined || number <= 3 || number === first);
+  });
+  await t.rejects(members.placeIndex('ssd'), { code: 'EBUSY', message: /is still a voter/ });
+  failing.restore();
+  await members.placeIndex('ssd');
+  t.same(voters(pool).sort(), [4, 5, 6]);
+});

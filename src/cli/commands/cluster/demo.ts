@@ -9,9 +9,9 @@ import type { NewKeyReport, KeyReport } from '../../../admin/accounts/reports.js
 import type { LoginReport } from '../../../admin/api/host.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, allSettled, isErrno, refuse } from '../../../base/errors.js';
+import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
-import { exists } from '../../../config/folders.js';
 import { DEFAULT_REGION, parseListen } from '../../../config/s3-settings.js';
 import { command } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';

@@ -3,8 +3,10 @@ import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
-import { partitionName } from '../../../cluster/api/partition-name.js';
-import type { StatusReport } from '../../../monitoring/api/status-report.js';
+import { partitionNames, siblingAddress } from '../../../cluster/api/partition-name.js';
+import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
+import { storesOverlap } from '../../../disk/s3/address.js';
+import type { StatusReport, DiskReport } from '../../../monitoring/api/status-report.js';
 import { survivalSentence } from '../../../monitoring/api/survival-text.js';
 import type { Context } from '../../shared/context.js';
 import { refuseFailed, requestJob, watchJob } from '../../shared/watch-job.js';
@@ -14,23 +16,50 @@ const POLL_MS = 500;
 /** A count of the largest pools takes minutes. Until it ends, the status errs on the low side. */
 const POLLS_MAX = 240;
 
-function otherPartitions({ cluster, pool }: StatusReport): string[] {
-  const all = cluster && Array.from({ length: cluster.partitions }, (_, number) => partitionName(cluster.name, number));
-  return all?.filter((name) => name !== pool) ?? [];
+function otherPartitions({ cluster, pool }: StatusReport): [partition: number, name: string][] {
+  return cluster === undefined ? [] : [...partitionNames(cluster).entries()].filter(([, name]) => name !== pool);
+}
+
+export type Named = Pick<DiskReport, 'number' | 'path'>;
+
+/** @throws OperatingError unless a drain has found the disks empty, in every partition of a cluster */
+export async function awaitEmpty(context: Context, client: Client, disks: readonly Named[]): Promise<void> {
+  await watchDrain(context, client, disks);
+  const stores = disks.filter(({ path }) => isStoreAddress(path));
+  if (stores.length === 0) return;
+  await finishInOtherPartitions(context, await requestStatus(client), 'drain', async (other, partition) => {
+    // A store may have another number there.
+    const all = (await requestStatus(other)).disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
+    const own = stores.flatMap((store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? []);
+    await watchDrain(context, other, own);
+  });
+}
+
+async function watchDrain({ output }: Context, client: Client, disks: readonly Named[]): Promise<void> {
+  const answer = await watchJob(output, client, 'drain');
+  refuseFailed(answer);
+  const inUse = disks.find(({ number }) => answer.job.result?.emptyDisks.includes(number) !== true);
+  if (inUse !== undefined)
+    throw new OperatingError('ECANCELED', `the drain of disk ${inUse.number} has ended before the disk was found empty`);
 }
 
 /**
  * Runs a job to its end in the other partitions of a cluster, because each has shards in every store.
  * @throws OperatingError the first failure, once all have ended
  */
-export async function finishInOtherPartitions(context: Context, status: StatusReport, kind: 'heal' | 'drain'): Promise<void> {
+export async function finishInOtherPartitions(
+  context: Context,
+  status: StatusReport,
+  kind: 'heal' | 'drain',
+  watch?: (client: Client, partition: number) => Promise<void>,
+): Promise<void> {
   let failure: OperatingError | undefined;
-  for (const name of otherPartitions(status))
+  for (const [partition, name] of otherPartitions(status))
     await withPool(context, name, kind, async (client) => {
       context.output.note(`Waiting for the ${kind} of pool "${name}"…`);
       // A run that ended before the change proves nothing.
       await requestJob(client, kind, 'start');
-      refuseFailed(await watchJob(context.output, client, kind));
+      await (watch?.(client, partition) ?? watchJob(context.output, client, kind).then(refuseFailed));
     }).catch((thrown: unknown) => {
       const { code, message, hint } = asOperatingError(thrown);
       failure ??= new OperatingError(code, `pool "${name}": ${message}`, { hint });
@@ -55,7 +84,7 @@ export async function printSurvival(context: Context, client: Client): Promise<v
   const own = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
   if (own === undefined) return;
   output.line(survivalSentence(own));
-  for (const pool of otherPartitions(own)) {
+  for (const [, pool] of otherPartitions(own)) {
     const other = await withPool(context, pool, 'status', (each) => countedStatus(context, each)).catch(ignoreFailure);
     if ((other?.disks_may_fail ?? -1) < (own.disks_may_fail ?? 0)) output.line(survivalSentence(other ?? { pool }));
   }

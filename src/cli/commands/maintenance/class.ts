@@ -59,8 +59,7 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
       output.warnings(change.warnings);
       output.line(`The class ${change.name} ${change.created ? 'is defined' : 'now has'}: ${classText(change)}.`);
       if (change.created) output.line(`Use it with: ostraka class set PATH ${change.name}`);
-      const converting = change.converting && !change.created && (await followConversion(context, client, pool, watch ?? unmounted));
-      if (watch && (change.created || !change.converting)) await printSurvival(context, client);
+      const converting = await followConversion(context, client, pool, change.converting && !change.created, { watch, unmounted });
       output.result({ ...change, converting });
     }),
   ),
@@ -94,8 +93,7 @@ A file keeps its class when it is renamed or linked.`,
     withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
       const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
       output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
-      const converting = found.converting && (await followConversion(context, client, pool, watch ?? unmounted));
-      if (watch && !found.converting) await printSurvival(context, client);
+      const converting = await followConversion(context, client, pool, found.converting, { watch, unmounted });
       output.result({ path, class: found.class, converting });
     }),
   ),
@@ -187,12 +185,18 @@ function printConversion(output: Output, { job }: JobOf<'convert'>): void {
   else output.line(`All data matches its class; ${formatBytes(result.bytes)} of ${plural(result.files, 'file')} were converted.`);
 }
 
-/**
- * Follows up a change that has left data to convert. Returns true if that data still waits.
- * @param waits shows the progress until the conversion has ended, unless it is paused
- */
-export async function followConversion(context: Context, client: Client, pool: string, waits: boolean): Promise<boolean> {
-  const { output } = context;
+interface Waiting {
+  readonly watch: boolean | undefined;
+  readonly unmounted: boolean;
+}
+
+/** Follows up a change of the classes, and returns true if data still waits to be converted. It never waits for a paused conversion. */
+export async function followConversion(context: Context, client: Client, pool: string, converts: boolean, how: Waiting): Promise<boolean> {
+  if (!converts) {
+    if (how.watch) await printSurvival(context, client);
+    return false;
+  }
+  const [{ output }, waits] = [context, how.watch ?? how.unmounted];
   const isPaused = (await requestJob(client, 'convert', 'status')).job.state === 'paused';
   if (isPaused) output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
   else if (!waits) output.line(`Existing data is converted in the background. Watch it with: ostraka class convert ${pool} --watch`);

@@ -1,13 +1,12 @@
 /** `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, groups them, and takes them offline for planned work. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DiskAnswer } from '../../../admin/disks/operations.js';
-import type { Client } from '../../../admin/operations.js';
 import { OperatingError } from '../../../base/errors.js';
 import { readDefinition } from '../../../config/pool-definition.js';
 import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
 import { resolvePlace } from '../../../disk/places.js';
 import { smartFindings, smartState } from '../../../monitoring/api/smart-text.js';
-import type { DiskReport, StatusReport } from '../../../monitoring/api/status-report.js';
+import type { StatusReport } from '../../../monitoring/api/status-report.js';
 import { parseGroup } from '../../../pool/members/class-disks.js';
 import { findMember } from '../../../pool/members/membership-changer.js';
 import { PlannedOutages } from '../../../pool/members/planned-outages.js';
@@ -24,7 +23,7 @@ import { formatSize, formatLevel, present } from '../../shared/values.js';
 import { requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
-import { finishInOtherPartitions, printSurvival } from './after-watch.js';
+import { finishInOtherPartitions, printSurvival, awaitEmpty, type Named } from './after-watch.js';
 import { followConversion } from './class.js';
 import { removeRebuiltDisks } from './jobs.js';
 
@@ -202,8 +201,7 @@ that a disk holds for its former group is converted.`,
       const change = await client.request({ verb: 'class-group', group, disks });
       const which = change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
       output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
-      if (watch && !change.converting) await printSurvival(context, client);
-      output.result({ ...change, converting: change.converting && (await followConversion(context, client, pool, watch ?? unmounted)) });
+      output.result({ ...change, converting: await followConversion(context, client, pool, change.converting, { watch, unmounted }) });
     });
   }),
   remoteCommand('offline', 'stop using a disk, for planned work on it', {
@@ -262,23 +260,11 @@ Example:
   }),
 ]);
 
-type Named = Pick<DiskReport, 'number' | 'path'>;
-
 const diskText = ({ number, path }: Named): string => `Disk ${number} (${path})`;
 const emptyText = (pool: string, named: Named): string =>
   `${diskText(named)} is empty. Remove it with: ostraka disk remove ${pool} ${named.number}`;
 const serverPlace = (context: Context, text: string): string =>
   isStoreAddress(text) ? (context.remote ? text : resolvePlace(text)) : serverPath(context, text);
-
-/** @throws OperatingError unless a drain has found the disks empty, in every partition of a cluster */
-async function awaitEmpty(context: Context, client: Client, disks: readonly Named[]): Promise<void> {
-  const answer = await watchJob(context.output, client, 'drain');
-  refuseFailed(answer);
-  const inUse = disks.find(({ number }) => answer.job.result?.emptyDisks.includes(number) !== true);
-  if (inUse !== undefined)
-    throw new OperatingError('ECANCELED', `the drain of disk ${inUse.number} has ended before the disk was found empty`);
-  if (disks.some(({ path }) => isStoreAddress(path))) await finishInOtherPartitions(context, await requestStatus(client), 'drain');
-}
 
 function warned<T extends Pick<DiskAnswer, 'warnings'>>(output: Output, answer: T): T {
   output.warnings(answer.warnings);

@@ -2,10 +2,10 @@
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
+import { exists } from '../../../base/owned-files.js';
 import { formatDuration, formatMicroseconds, parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { exists } from '../../../config/folders.js';
 import { definedPools, definitionPath, isPoolName, readDefinition } from '../../../config/pool-definition.js';
 import { trafficReport, type Rate, type Rates, type TrafficReport, type TrafficSample } from '../../../monitoring/api/traffic-report.js';
 import { remoteCommand } from '../../shared/command.js';

@@ -20,9 +20,10 @@ import { createSlot, newestAuthentic, openSlot, proveChange, type NewSlot } from
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { Secret } from '../../../base/crypto/secret.js';
 import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment } from '../../../base/values/moment.js';
-import { exists, type Folders } from '../../../config/folders.js';
+import type { Folders } from '../../../config/folders.js';
 import { changeDefinition, readDefinition, type PoolDefinition, definitionPath } from '../../../config/pool-definition.js';
 import type { Superblock } from '../../../disk/identity/superblock.js';
 import { unlockSlots } from '../../keys/find-key.js';

@@ -1,7 +1,7 @@
 /** What `snapshot restore` and `snapshot rollback` share: how they read paths, and how many they report. */
 import { isAbsolute } from 'node:path';
 import { OperatingError } from '../../../base/errors.js';
-import { exists } from '../../../config/folders.js';
+import { exists } from '../../../base/owned-files.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
 import { inPool } from '../../shared/path-on-pool.js';
