@@ -65,7 +65,9 @@ const bans: readonly Ban[] = [
     pattern: /\b(readFileSync|writeFileSync|openSync|fsyncSync|readdirSync|statSync|execSync|spawnSync)\(/,
     // The calls in src/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event loop nor Node's thread pool.
     // The logger writes synchronously and rotates its file between two lines. The service manager reads only /proc.
+    // The system's certificate authorities are read once, as OpenSSL does it.
     allowed: [
+      'src/base/net/trust.ts',
       'src/cli/',
       'src/index/sqlite/log-entries.ts',
       'src/index/sqlite/replica-worker.ts',
@@ -92,6 +94,30 @@ function banned({ path, text }: Source): string[] {
   return found;
 }
 
+/** The ways to open a connection, and the files beside src/base/net/ that may use each. */
+const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
+  [/import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/],
+  [/(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/, 'config/s3-settings.ts', 'frontend/s3/http/listener.ts'],
+  [/(await|return|void|[=(]|=>) ?fetch\(|globalThis\.fetch|new WebSocket\(/, 'web/'],
+  // Peers prove that they know the cluster's secret, and trust no authority.
+  [/import \{[^}]*\bconnect\b[^}]*\} from 'node:tls'|rejectUnauthorized|checkServerIdentity/, 'cluster/peers/peers.ts'],
+  // These reach Unix sockets, or the port of another node.
+  [
+    /import \{[^}]*\b(connect|createConnection)\b[^}]*\} from 'node:net'/,
+    'admin/socket/control-client.ts',
+    'cluster/peers/wire.ts',
+    'cluster/registry/dead-leaders.ts',
+    'cluster/routing/transfer-workers.ts',
+  ],
+  // These libraries get their agents or their trust from src/base/net/.
+  [/new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/, 'disk/s3/s3-client.ts', 'disk/s3/credentials.ts'],
+  [/ChannelCredentials|'@nats-io\/transport/, 'cluster/etcd/endpoint.ts', 'targets/nats.ts'],
+];
+
+function opensConnection({ path, text }: Source): boolean {
+  return WAYS_OUT.some(([way, ...users]) => way.test(text) && !['base/net/', ...users].some((user) => path.startsWith(`src/${user}`)));
+}
+
 /** Node's global Buffer is a getter that V8 cannot inline through. It cost a twentieth of the processor time of an unlink. */
 function usesGlobalBuffer({ text }: Source): boolean {
   const code = text.replace(/\/\*.*?\*\/|\/\/[^\n]*|'[^'\n]*'/gs, '');
@@ -108,6 +134,11 @@ t.test('src/', async (t) => {
   );
   t.same(sources.flatMap(longFunctions), [], `no function has more than ${FUNCTION_LINES_MAX} lines`);
   t.same(sources.flatMap(banned), [], 'nothing that is banned');
+  t.same(
+    sources.filter(opensConnection).map(({ path }) => path),
+    [],
+    'connections go through base/net/',
+  );
   t.same(
     sources.filter(usesGlobalBuffer).map(({ path }) => path),
     [],
@@ -137,6 +168,8 @@ t.test('the checks find what they are for', async (t) => {
   t.equal(longFunctions({ path: 'src/a.ts', text: long }).length, 1);
   const bad = ['let x: any;', 'const y = z as any;', 'Date.now();', 'setTimeout(f, 1);', 'console.log(1);', '// TO' + 'DO: later'];
   for (const text of bad) t.equal(banned({ path: 'src/index/a.ts', text }).length, 1, text);
+  for (const text of ["import {\n  request as send } from 'node:https'", "import('node:http')", 'await fetch(url)', 'new S3Client({})'])
+    t.ok(opensConnection({ path: 'src/a.ts', text }), text);
   t.ok(usesGlobalBuffer({ path: 'src/a.ts', text: 'const a = Buffer.alloc(1);' }));
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: "import { Buffer } from 'node:buffer';\n// b\nconst a = Buffer.alloc(1);" }));
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: '// Buffer.alloc(1)\nlet b: Buffer;' }));

@@ -5657,8 +5657,9 @@ export interface Operations {
         accessKeyId: string;
         secretAccessKey: string;
         sessionToken?: string;
+        expiresSeconds?: number;
       };
-      /** Without `credentials`: the profile in the daemon's AWS credentials file. */
+      /** The profile in the daemon's AWS files. It is used without `credentials`, and to renew temporary ones before their `expiresSeconds`. */
       profile?: string;
       region?: string;
       /** The certificates of the authorities that the source is checked against, in PEM. */
@@ -5678,8 +5679,9 @@ export interface Operations {
         accessKeyId: string;
         secretAccessKey: string;
         sessionToken?: string;
+        expiresSeconds?: number;
       };
-      /** Without `credentials`: the profile in the daemon's AWS credentials file. */
+      /** The profile in the daemon's AWS files. It is used without `credentials`, and to renew temporary ones before their `expiresSeconds`. */
       profile?: string;
       region?: string;
       /** The certificates of the authorities that the source is checked against, in PEM. */

@@ -95,7 +95,6 @@ export const REPAIR_PIECES_MAX = 100_000;
 
 /** A transfer outlasts the restart of a router or a server. Its pauses double from the first value to the second. */
 export const OUTAGE_MS_MAX = 600_000;
-export const RETRY_PAUSE_MS_MIN = 500;
-export const RETRY_PAUSE_MS_MAX = 15_000;
+export const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
 /** An object counts as unreadable once the store has failed on it this often in a row, while it has served others in between. */
 export const UNREADABLE_ROUNDS = 5;

@@ -11,6 +11,7 @@ import type { Clock, Random } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../base/errors.js';
 import { KiB, MiB } from '../base/limits.js';
 import { checksum } from '../base/native/checksums.js';
+import { backoffMs } from '../base/tasks/backoff.js';
 import { HeldDirectory, isUnreadable } from './device/held-directory.js';
 import type { VersionedClient, Versions, WriteOptions } from './s3/versioned-client.js';
 import { DirectoryListing } from './object/directory-listing.js';
@@ -93,7 +94,7 @@ export class DirectoryClient implements VersionedClient {
           throw new OperatingError('ENOSPC', "the backup's disk is full", { disk, hint: 'Free space on it, or keep fewer points.' });
         if (code !== 'ENOENT' && code !== 'ESTALE') throw thrown;
         if (attempt === ATTEMPTS_MAX) throw new OperatingError('EBUSY', 'another program keeps deleting new files of the backup', { disk });
-        await clock.sleep(random.below(PAUSE_MS * 2 ** attempt));
+        await clock.sleep(random.below(backoffMs({ firstMs: 2 * PAUSE_MS, maxMs: Infinity }, attempt)));
       }
     }
   }

@@ -14,6 +14,7 @@
 import { limitWait, type Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import { TRIAL_MS } from '../base/limits.js';
+import { backoffMs } from '../base/tasks/backoff.js';
 import type { DiskHealth, Disk } from './device/disk.js';
 import type { DiskState, SetMember, DiskSet } from './disk-set.js';
 import type { Member } from './identity/membership.js';
@@ -78,7 +79,7 @@ export class DiskWatch implements SetMember {
   #checkingAgain: Promise<void> | undefined;
   #closing: Promise<void> = Promise.resolve();
   #closed = false;
-  #retryMs = DISK_PROBE_INTERVAL_MS;
+  #failuresInRow = 0;
   #retryAtMs = 0;
   #onlineSinceMs = 0;
   /** When the probe under way began. */
@@ -172,7 +173,7 @@ export class DiskWatch implements SetMember {
     this.#readOnly = false;
     const nowMs = this.#host.clock.monotonicMs();
     const steadyMs = error.code === 'ETIMEDOUT' ? LATE_STEADY_MS : DISK_STEADY_MS;
-    if (nowMs - this.#onlineSinceMs >= steadyMs) this.#retryMs = DISK_PROBE_INTERVAL_MS;
+    if (nowMs - this.#onlineSinceMs >= steadyMs) this.#failuresInRow = 0;
     this.#earlierErrors = this.errors;
     this.#disk = undefined;
     this.#reserve?.end();
@@ -235,8 +236,8 @@ export class DiskWatch implements SetMember {
     if (absentCodes.has(error.code)) this.#retryAtMs = nowMs;
     else if (opening && isStoreAddress(this.directory)) this.#retryAtMs = nowMs + STORE_RETRY_MS;
     else {
-      this.#retryAtMs = nowMs + this.#retryMs;
-      this.#retryMs = Math.min(2 * this.#retryMs, error.code === 'ETIMEDOUT' ? LATE_RETRY_MS_MAX : DISK_RETRY_MS_MAX);
+      const maxMs = error.code === 'ETIMEDOUT' ? LATE_RETRY_MS_MAX : DISK_RETRY_MS_MAX;
+      this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, ++this.#failuresInRow);
     }
   }
 

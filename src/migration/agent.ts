@@ -3,10 +3,9 @@
  * read allocates 64 KiB, which costs more than the rest of a download.
  */
 import { Buffer } from 'node:buffer';
-import { Agent as HttpAgent } from 'node:http';
-import { Agent as HttpsAgent } from 'node:https';
 import type { Socket } from 'node:net';
 import { assert } from '../base/assert.js';
+import { HttpClient } from '../base/net/http.js';
 import { READ_BYTES } from './limits.js';
 
 const shared = Buffer.allocUnsafeSlow(READ_BYTES);
@@ -15,12 +14,11 @@ export function checkCopied(piece: Buffer): void {
   assert(piece.buffer !== shared.buffer, "Node's HTTP parser copies a body");
 }
 
-export function createAgent(protocol: string, ca: string | undefined): HttpAgent {
+export function createClient(url: URL, ca: string | undefined): HttpClient {
   // Node calls it with the socket as `this`, and emits no data itself.
   function callback(this: Socket, bytes: number): boolean {
     this.emit('data', shared.subarray(0, bytes));
     return true;
   }
-  const options = { keepAlive: true, onread: { buffer: shared, callback } };
-  return protocol === 'https:' ? new HttpsAgent({ ...options, ca }) : new HttpAgent(options);
+  return new HttpClient(url, { ca, onread: { buffer: shared, callback } });
 }

@@ -2,18 +2,17 @@
  * Sends signed GET and HEAD requests to the source of a migration, and nothing else, so a migration cannot change its source. It does not
  * use the AWS SDK, which separates versions from delete markers in a listing and so loses their order.
  */
-import { Buffer } from 'node:buffer';
-import { type Agent as HttpAgent, request as httpRequest, type IncomingMessage, type RequestOptions } from 'node:http';
-import { request as httpsRequest } from 'node:https';
-import { urlToHttpOptions } from 'node:url';
+import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, type ErrnoName } from '../base/errors.js';
+import { readBody, type HttpClient } from '../base/net/http.js';
+import { pause } from '../base/tasks/backoff.js';
 import type { StoreCredentials } from '../disk/s3/credentials.js';
 import { signHeaders } from '../frontend/s3/auth/presign.js';
 import { XML_BYTES_MAX } from '../frontend/s3/protocol/limits.js';
 import { readXml, type XmlElement } from '../frontend/s3/protocol/xml.js';
-import { keysOf, type SourceAccess } from './access.js';
-import { checkCopied, createAgent } from './agent.js';
+import { renewedKeys, type SourceAccess } from './access.js';
+import { checkCopied, createClient } from './agent.js';
 import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
 
 export interface Request {
@@ -56,30 +55,24 @@ export class Source {
   isMinio = false;
   pausesMs: readonly number[] = RETRY_PAUSES_MS;
   readonly #url: URL;
-  readonly #address: Pick<RequestOptions, 'protocol' | 'hostname' | 'port'>;
-  readonly #agent: HttpAgent;
+  readonly #http: HttpClient;
   #region: string;
 
   private constructor(
     access: SourceAccess,
-    private readonly keys: StoreCredentials,
+    private readonly keys: () => Promise<StoreCredentials>,
     readonly clock: Clock,
     readonly signal: AbortSignal,
   ) {
     this.#url = new URL(access.from);
-    const { protocol, hostname, port } = urlToHttpOptions(this.#url);
-    this.#address = { protocol, hostname, port };
     this.#region = access.region ?? 'us-east-1';
-    this.#agent = createAgent(this.#url.protocol, access.ca);
-    signal.addEventListener('abort', () => this.#agent.destroy(), { once: true });
+    this.#http = createClient(this.#url, access.ca);
+    signal.addEventListener('abort', () => this.#http.close(), { once: true });
   }
 
   /** @param signal ends all requests and closes the connections, so the caller must abort it in any case */
   static async open(access: SourceAccess, clock: Clock, signal: AbortSignal): Promise<Source> {
-    const keys = access.credentials ?? (await keysOf(access, clock));
-    if (/[^\x21-\x7e]/.test(keys.accessKeyId + (keys.sessionToken ?? '')))
-      refuse('EINVAL', 'the access key for the source has a space or another character that a header cannot carry');
-    return new Source(access, keys, clock, signal);
+    return new Source(access, await renewedKeys(access, clock), clock, signal);
   }
 
   /** A proxy may replace the header by which MinIO is known. All its buckets have the same owner, though. */
@@ -102,8 +95,7 @@ export class Source {
         if (hasAdvanced()) failures = 0;
         const pauseMs = this.pausesMs[failures];
         if (pauseMs === undefined || !isTransient(error)) throw error;
-        // Short naps let a daemon stop without waiting for the entire pause.
-        for (let leftMs = pauseMs; leftMs > 0 && !this.signal.aborted; leftMs -= 100) await this.clock.sleep(100);
+        await pause(this.clock, pauseMs, 100, this.signal);
       }
   }
 
@@ -127,36 +119,28 @@ export class Source {
     throw new Refusal(status, field('Code') ?? '', field('Message') ?? '');
   }
 
-  #exchange({ method, path, query = {}, headers = {} }: Request): Promise<IncomingMessage> {
+  async #exchange({ method, path, query = {}, headers = {} }: Request): Promise<IncomingMessage> {
+    const { accessKeyId: id, secretAccessKey: secret, sessionToken } = await this.keys();
     this.signal.throwIfAborted();
     const defined = (fields: NonNullable<Request['query']>): Map<string, string> =>
       new Map(Object.entries(fields).filter((entry): entry is [string, string] => entry[1] !== undefined));
-    const { accessKeyId: id, secretAccessKey: secret, sessionToken } = this.keys;
     const signed = signHeaders(
       method ?? 'GET',
       { rawPath: path, path, bucket: '', key: '', virtualHost: false, query: defined(query) },
       defined({ ...headers, host: this.#url.host, 'x-amz-security-token': sessionToken }),
       { key: { id, secret }, region: this.#region, startSeconds: this.clock.now().seconds },
     );
-    const options = { method, path: signed.url, headers: Object.fromEntries(signed.headers), agent: this.#agent };
-    return new Promise((resolve, reject) => {
-      const send = this.#url.protocol === 'https:' ? httpsRequest : httpRequest;
-      const sent = send({ ...this.#address, ...options, timeout: SILENCE_MS, maxHeaderSize: HEADER_BYTES_MAX }, resolve);
-      sent.on('timeout', () => sent.destroy(new Error('it does not answer')));
-      sent.on('error', (error) => reject(this.#unreachable(error)));
-      // Node ends a request without an error if the answer switches the protocol.
-      sent.on('upgrade', (_, socket) => {
-        socket.destroy();
-        reject(new Refusal(101, '', ''));
-      });
-      sent.end();
+    const options = { method, path: signed.url, headers: Object.fromEntries(signed.headers), maxHeaderSize: HEADER_BYTES_MAX };
+    return this.#http.send({ ...options, silenceMs: SILENCE_MS }).catch((thrown: unknown) => {
+      throw this.#unreachable(asOperatingError(thrown));
     });
   }
 
-  #unreachable(thrown: unknown): OperatingError {
-    const { code = '', message = '' }: Partial<NodeJS.ErrnoException> = thrown instanceof Error ? thrown : {};
-    const reason = (message.split('\n', 1)[0] ?? '').slice(0, REASON_CHARACTERS_MAX) || code;
-    if (/CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code))
+  #unreachable(error: OperatingError): OperatingError {
+    const { code, message: reason } = error;
+    if (code === 'EINVAL') return error;
+    if (code === 'EBADMSG') return new Refusal(101, '', '');
+    if (code === 'EPROTO')
       return new OperatingError('EPROTO', `the TLS connection to ${this.#url.origin} has failed: ${reason}`, {
         hint: 'Check that the source uses TLS under this name. For a private certificate authority, give --ca FILE.',
       });
@@ -177,14 +161,8 @@ export class Source {
     }
   }
 
-  async #body(response: IncomingMessage): Promise<Buffer> {
-    const pieces: Buffer[] = [];
-    let bytes = 0;
-    for await (const piece of this.pieces(response)) {
-      if ((bytes += piece.length) > XML_BYTES_MAX) refuse('E2BIG', `an answer of the source has more than ${XML_BYTES_MAX} bytes`);
-      pieces.push(piece);
-    }
-    return Buffer.concat(pieces);
+  #body(response: IncomingMessage): Promise<Buffer> {
+    return readBody(this.pieces(response), XML_BYTES_MAX);
   }
 
   bytes(request: Request): Promise<Buffer> {

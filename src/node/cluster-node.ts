@@ -23,7 +23,7 @@ import { packageVersion } from '../base/package-root.js';
 import { Task } from '../base/tasks/task.js';
 import type { KeyValueStore } from '../cluster/api/key-value.js';
 import { partitionName } from '../cluster/api/partition-name.js';
-import { connectEtcd } from '../cluster/etcd/connect.js';
+import { awaitEtcd, connectEtcd } from '../cluster/etcd/connect.js';
 import { watchBuckets } from '../cluster/partitions/bucket-map.js';
 import { listenForPeers } from '../cluster/peers/peer-listener.js';
 import { Peers } from '../cluster/peers/peers.js';
@@ -59,7 +59,6 @@ import { SystemDisk } from './system-disk.js';
 import { RECORDS_SERVICE } from './whole/node-records.js';
 import { WholeClusterService } from './whole/whole-cluster.js';
 
-const ETCD_RETRY_MS = 1000;
 /** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
 const MEMBER_CHECK_MS = 500;
 /** How often it copies the partitions' lists of stores to its pool definitions. */
@@ -217,13 +216,7 @@ export class ClusterNode {
 
   async #reachEtcd(kv: KeyValueStore): Promise<WatchedCluster> {
     const { attended, progress } = this.#options;
-    for (; ; await systemClock.sleep(ETCD_RETRY_MS))
-      try {
-        return await watchCluster(kv, systemClock);
-      } catch (error) {
-        if (attended || !isErrno(error, 'ENOTCONN')) throw error;
-        progress(`Waiting for etcd: ${asOperatingError(error).message}`);
-      }
+    return awaitEtcd(() => watchCluster(kv, systemClock), attended ? undefined : progress);
   }
 
   /** @throws OperatingError EPERM if the node has been removed, or another machine has taken its name */

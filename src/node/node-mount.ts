@@ -11,6 +11,7 @@ import { systemClock } from '../base/async/clock.js';
 import { text, flag, count } from '../base/data/schemas.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import type { Log } from '../base/log.js';
+import { retry, steady } from '../base/tasks/backoff.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import { LeaderLink } from '../cluster/files/leader-link.js';
 import { FILES_SERVICE } from '../cluster/files/protocol.js';
@@ -152,13 +153,9 @@ export class NodeMount {
     });
   }
 
-  async #patiently<T>(attempt: () => Promise<T>): Promise<T> {
-    for (; ; await systemClock.sleep(RETRY_MS))
-      try {
-        return await attempt();
-      } catch (error) {
-        if (this.#options.attended || !(isErrno(error, 'ENOTCONN') || isErrno(error, 'EIO'))) throw error;
-      }
+  #patiently<T>(attempt: () => Promise<T>): Promise<T> {
+    const mayPass = (error: unknown): boolean => !this.#options.attended && (isErrno(error, 'ENOTCONN') || isErrno(error, 'EIO'));
+    return retry(systemClock, steady(RETRY_MS), attempt, mayPass);
   }
 
   async place(): Promise<string | null> {

@@ -5,6 +5,7 @@ import * as s3 from '@aws-sdk/client-s3';
 import type { Clock } from '../base/async/clock.js';
 import { md5Of } from '../base/crypto/md5.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
+import { retry } from '../base/tasks/backoff.js';
 import { parseStoreAddress } from '../disk/s3/address.js';
 import type { StoreCredentials } from '../disk/s3/credentials.js';
 import { isTransient, storeFailure } from '../disk/s3/failures.js';
@@ -16,7 +17,7 @@ import { metadataHeaders, TAG_COUNT } from '../frontend/s3/operations/metadata.j
 import { copiedTags, objectTags } from '../frontend/s3/protocol/tags.js';
 import { type Retention, toMs } from '../namespace/api/locks.js';
 import type { ObjectInfo, ObjectReader } from '../namespace/api/object-store.js';
-import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BYTES, PARTS_MAX, RETRY_MS, SILENCE_MS } from './limits.js';
+import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BACKOFF, PART_BYTES, PARTS_MAX, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
 
 type Headers = Readonly<Record<string, string>>;
@@ -199,18 +200,14 @@ export class Destination {
 
   async #parts(reader: ObjectReader, upload: s3.AbortMultipartUploadRequest, sizes: readonly number[]): Promise<s3.CompletedPart[]> {
     const parts: s3.CompletedPart[] = [];
-    for (let [start, attempts] = [0, 1]; parts.length < sizes.length; attempts++) {
+    const mayRetry = (thrown: unknown, failures: number): boolean => isTransient(asOperatingError(thrown)) && failures < PART_ATTEMPTS_MAX;
+    for (let start = 0; parts.length < sizes.length;) {
       const [PartNumber, end] = [parts.length + 1, start + (sizes[parts.length] ?? 0)];
       const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.UploadPartCommandOutput> =>
         this.#sdk.send(withHeaders(new s3.UploadPartCommand({ ...upload, PartNumber, ...content }), more), options);
-      const answer = await this.#upload(reader, { start, end }, put).catch(asOperatingError);
-      if (answer instanceof OperatingError) {
-        if (attempts >= PART_ATTEMPTS_MAX || !isTransient(answer)) throw answer;
-        await this.clock.sleep(RETRY_MS * attempts);
-      } else {
-        parts.push({ PartNumber, ETag: answer.ETag });
-        [start, attempts] = [end, 0];
-      }
+      const { ETag } = await retry(this.clock, PART_BACKOFF, () => this.#upload(reader, { start, end }, put), mayRetry);
+      parts.push({ PartNumber, ETag });
+      start = end;
     }
     return parts;
   }

@@ -31,5 +31,6 @@ export const PART_BYTES = 64 * MiB;
 export const PARTS_MAX = 10_000;
 /** A part is sent this often before the whole copy starts again. */
 export const PART_ATTEMPTS_MAX = 4;
+export const PART_BACKOFF = { firstMs: 500, maxMs: 1500 };
 /** A stored failure is cut to this length. */
 export const MESSAGE_CHARACTERS_MAX = 1500;

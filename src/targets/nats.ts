@@ -5,6 +5,7 @@ import { jetstream } from '@nats-io/jetstream';
 import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
 import type { Clock } from '../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../base/errors.js';
+import { identityOf, trustOf } from '../base/net/trust.js';
 import { messageOf, sequencerOf } from '../frontend/s3/events/message.js';
 import type { EventRow } from '../namespace/api/outbox.js';
 import { type Access, natsSubject, natsUrl } from './access.js';
@@ -74,10 +75,15 @@ export class NatsSender implements Sender {
   async #connect(): Promise<Link> {
     const { access, ca } = this;
     const url = natsUrl(access);
-    const tls = url.protocol === 'tls:' || ca !== undefined ? { ca } : undefined;
     // The delivery retries by itself, and must not follow the server to other addresses.
     const fixed = { reconnect: false, ignoreClusterUpdates: true, name: 'ostraka', timeout: SILENCE_MS, noAsyncTraces: true };
-    const link: Link = { connection: await connect({ servers: url.host, tls, ...fixed, ...loginOf(access, url) }) };
+    const options = { servers: url.host, ...fixed, ...loginOf(access, url) };
+    const secure = () => connect({ ...options, tls: { ca, ...identityOf(url.hostname), ...{ secureContext: trustOf({ ca }) } } });
+    // The library also begins TLS if the server offers it, but then takes no options.
+    const ifDistrusted = (thrown: unknown) => (String(thrown).includes('certificate') ? secure() : natsFailure(thrown));
+    const link: Link = {
+      connection: await (url.protocol === 'tls:' || ca !== undefined ? secure() : connect(options).catch(ifDistrusted)),
+    };
     const watch = async (): Promise<void> => {
       for await (const status of link.connection.status()) if (status.type === 'error') link.refusal = status.error;
     };

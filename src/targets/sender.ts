@@ -64,6 +64,6 @@ export class Watchdog {
   }
 }
 
-export function silence(limitMs: number): OperatingError {
+function silence(limitMs: number): OperatingError {
   return new OperatingError('ETIMEDOUT', `the target did not answer within ${limitMs / 1000} seconds`);
 }

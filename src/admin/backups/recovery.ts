@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, type Infer, text } from '../../base/data/schemas.js';
-import { connectionVariables } from '../../config/connection-variables.js';
+import { connectionVariables, PROXY_VARIABLES } from '../../config/connection-variables.js';
 import { parseStoreAddress } from '../../disk/s3/address.js';
 import type { Backup, DestinationAccess } from '../../backup/definitions.js';
 import { shown } from '../../backup/site.js';
@@ -26,6 +26,8 @@ export function neededVariables({ address, credentials }: DestinationAccess, env
   const { profile, ca, endpoint = 'https:' } = parseStoreAddress(address);
   const usesKeys = credentials === undefined && profile === undefined && Boolean(environment.AWS_SECRET_ACCESS_KEY);
   const isNeeded = ({ name, value }: { name: string; value: string }): boolean => {
+    // A proxy belongs to this machine's network, and a recovery may take place in another.
+    if (PROXY_VARIABLES.includes(name)) return false;
     if (!name.startsWith('AWS_')) return ca === undefined && endpoint.startsWith('https:');
     if (credentials !== undefined || usesKeys) return false;
     return name.endsWith('_FILE') || (profile === undefined && (name === 'AWS_PROFILE' || value === 'false'));

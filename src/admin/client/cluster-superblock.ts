@@ -1,7 +1,6 @@
 /** Reads the superblock that a cluster keeps in etcd. Its key slots are the ones in force, whatever the stores hold. */
-import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { connectEtcd } from '../../cluster/etcd/connect.js';
+import { OperatingError } from '../../base/errors.js';
+import { awaitEtcd, connectEtcd } from '../../cluster/etcd/connect.js';
 import { WitnessClient } from '../../cluster/etcd/witness-client.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
@@ -10,7 +9,6 @@ import { objectOpener } from '../../disk/object/object-opener.js';
 import type { ClusterSettings } from '../../config/cluster-settings.js';
 import { serviceManagerOf } from '../../process/service-manager.js';
 
-const RETRY_MS = 1000;
 const START_EXTENSION_MS = 60_000;
 
 /** A service waits for etcd, which may start later than this machine. @throws OperatingError EINVAL for a partition other than 0 */
@@ -22,13 +20,8 @@ export async function readClusterSuperblock({ name, partition, etcd }: ClusterSe
   try {
     const witness = new WitnessClient(kv, name, partition);
     const opener = objectOpener(() => Promise.resolve(witness));
-    for (; ; await systemClock.sleep(RETRY_MS))
-      try {
-        return await withDirectory(opener, witness.address, readSuperblock);
-      } catch (error) {
-        if (manager === undefined || !isErrno(error, 'ENOTCONN')) throw error;
-        manager.starting(`Waiting for etcd: ${asOperatingError(error).message}`, START_EXTENSION_MS);
-      }
+    const waiting = manager && ((status: string) => manager.starting(status, START_EXTENSION_MS));
+    return await awaitEtcd(() => withDirectory(opener, witness.address, readSuperblock), waiting);
   } finally {
     kv.close();
   }

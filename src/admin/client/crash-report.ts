@@ -7,12 +7,13 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { exists } from '../../base/owned-files.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import { reachDaemon } from '../socket/control-client.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';
 import { EventStore, openTrouble } from '../../monitoring/events/event-store.js';
 import { DAEMON_TROUBLE } from '../../monitoring/events/tracker.js';
-import { Dispatcher, pendingFor, retryDelayMs } from '../../monitoring/alerts/dispatcher.js';
-import { CRASH_RETRY_MS, STOP_GRACE_MS } from '../../monitoring/alerts/limits.js';
+import { Dispatcher, pendingFor } from '../../monitoring/alerts/dispatcher.js';
+import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../../monitoring/alerts/limits.js';
 import { receiversPath } from '../../monitoring/alerts/receivers.js';
 
 /** Words the variables that systemd gives to ExecStopPost=; see systemd.exec(5). */
@@ -56,6 +57,6 @@ export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity,
     stopWatching();
     await store.close();
     if (dispatcher.receivers.every((receiver) => pendingFor(store.state, receiver).length === 0)) return;
-    await systemClock.sleep(retryDelayMs(attempt));
+    await systemClock.sleep(backoffMs(BACKOFF, attempt));
   }
 }

@@ -1,11 +1,14 @@
 /** The client of the HTTP API. The package exports it, and `ostraka --endpoint` uses it. */
 import * as v from 'valibot';
-import { OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { HttpClient, readBody } from '../../base/net/http.js';
 import { API_PATH } from '../../frontend/console/api/messages.js';
-import { fieldsOf } from '../../monitoring/audit/filter.js';
 import { errorSchema, errorFrom } from '../../process/error-message.js';
 import type { Verb, InputOf, AnswerOf } from '../operations.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
+
+/** A server that is silent for this long has lost the request. */
+const SILENCE_MS = 300_000;
 
 export interface AdminClientOptions {
   /** The console's URL, such as https://nas.example.com:9001. */
@@ -23,6 +26,7 @@ export interface CallOptions {
 
 export class AdminClient {
   readonly #base: URL;
+  readonly #http: HttpClient;
   readonly #headers: Readonly<Record<string, string>>;
 
   /** @throws OperatingError EINVAL */
@@ -36,6 +40,7 @@ export class AdminClient {
     if (!/^[!-~]+$/.test(token.trim())) throw new OperatingError('EINVAL', 'the token is empty, or has characters that no token has');
     if (pool !== undefined && !/^[!-~]+$/.test(pool)) throw new OperatingError('EINVAL', `"${pool}" is not the name of a pool`);
     this.#base = new URL(url.href.replace(/(\/api\/v1)?\/*$/, API_PATH));
+    this.#http = new HttpClient(url);
     this.#headers = { authorization: `Bearer ${token.trim()}`, 'content-type': 'application/json', ...(pool && { [POOL_HEADER]: pool }) };
   }
 
@@ -47,17 +52,21 @@ export class AdminClient {
     const headers = { ...this.#headers, ...(task !== undefined && { [TASK_HEADER]: task }) };
     let status: number, body: string;
     try {
-      // A redirection could take the token to another server.
-      const response = await fetch(new URL(verb, this.#base), {
+      const { pathname: path } = new URL(verb, this.#base);
+      const response = await this.#http.send({
         method: 'POST',
+        path,
         headers,
         body: JSON.stringify(fields),
         signal,
-        redirect: 'manual',
+        silenceMs: SILENCE_MS,
       });
-      [status, body] = [response.status, await response.text()];
-    } catch (error) {
-      throw signal?.aborted === true ? error : unreachable(this.#base, error);
+      [status, body] = [response.statusCode ?? 0, (await readBody(response)).toString()];
+    } catch (thrown) {
+      signal?.throwIfAborted();
+      throw new OperatingError('ENOTCONN', `${this.#base.origin} has not answered: ${asOperatingError(thrown).message}`, {
+        hint: 'Check that the console is enabled there. NODE_EXTRA_CA_CERTS names a certificate authority of your own.',
+      });
     }
     const answer = v.safeParse(v.pipe(v.string(), v.parseJson()), status === 202 ? 'null' : body);
     if (status < 300 && answer.success) return answer.output as AnswerOf<V>;
@@ -70,12 +79,4 @@ export class AdminClient {
       hint: "Give the console's address, and not that of the S3 server.",
     });
   }
-}
-
-/** fetch reports every failure as a TypeError, which would count as a programmer error. */
-function unreachable({ origin }: URL, error: unknown): OperatingError {
-  const cause = error instanceof Error && error.cause instanceof Error ? error.cause : undefined;
-  return new OperatingError('ENOTCONN', `${origin} has not answered: ${cause?.message || String(fieldsOf(cause).code ?? error)}`, {
-    hint: 'Check that the console is enabled there. NODE_EXTRA_CA_CERTS names a certificate authority of your own.',
-  });
 }

@@ -65,7 +65,7 @@ interface Parts {
 
 async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Parts): Promise<void> {
   let candidates: Candidate[] | undefined;
-  const fetch = async (lost: LostExtent): Promise<Buffer | undefined> => {
+  const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
     if (lostBytesOf(lost.pieces) === 0) return Buffer.concat(lost.pieces.flatMap(({ data }) => data ?? []));
     let data: Buffer | undefined;
     for (const candidate of (candidates ??= await copies.candidatesFor(file))) data ??= await copies.fetch(file, lost, candidate);
@@ -81,7 +81,7 @@ async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: 
       const rest = bytes < lost.extent.bytes ? [{ bytes: lost.extent.bytes - bytes, data: undefined }] : [];
       work.gauge.advance({ count: 0, bytes });
       if (await repairs.share(lost)) continue;
-      const data = await fetch(
+      const data = await findCopy(
         rest.length === 0 ? lost : { ...lost, extent: { ...lost.extent, bytes }, pieces: [{ bytes, data: undefined }] },
       );
       if (data === undefined) continue;

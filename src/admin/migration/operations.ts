@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { about, flag, integer, text, texts } from '../../base/data/schemas.js';
 import { credentialsSchema } from '../../backup/definitions.js';
+import { PROFILE_NAME } from '../../migration/access.js';
 import { faultOfSource, migrationSchema, normaliseSource, problemSchema, type Migration } from '../../migration/reports.js';
 import { defaultOwner } from '../accounts/users.js';
 import { always, operation } from '../api/operation.js';
@@ -19,10 +20,13 @@ const sourceFields = {
       v.check((url) => faultOfSource(url) === undefined, 'the URL is not valid'),
     ),
   ),
-  credentials: about('The keys for the source. They stay in memory.', v.optional(credentialsSchema)),
+  credentials: about(
+    'The keys for the source. They stay in memory.',
+    v.optional(v.object({ ...credentialsSchema.entries, expiresSeconds: v.optional(integer(0)) })),
+  ),
   profile: about(
-    "Without `credentials`: the profile in the daemon's AWS credentials file.",
-    v.optional(v.pipe(text, v.regex(/^[\w.@+-]{1,128}$/))),
+    "The profile in the daemon's AWS files. It is used without `credentials`, and to renew temporary ones before their `expiresSeconds`.",
+    v.optional(v.pipe(text, v.regex(PROFILE_NAME))),
   ),
   region: v.optional(v.pipe(text, v.regex(/^[\w-]{1,63}$/))),
   ca: about('The certificates of the authorities that the source is checked against, in PEM.', v.optional(text)),

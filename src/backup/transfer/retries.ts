@@ -1,7 +1,8 @@
 /** Paces the attempts with which a transfer outlasts an outage of its destination. */
 import type { Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
-import { OUTAGE_MS_MAX, RETRY_PAUSE_MS_MAX, RETRY_PAUSE_MS_MIN } from '../limits.js';
+import { backoffMs, pause } from '../../base/tasks/backoff.js';
+import { OUTAGE_BACKOFF, OUTAGE_MS_MAX } from '../limits.js';
 
 export interface RetryOptions {
   readonly clock: Pick<Clock, 'sleep' | 'monotonicMs'>;
@@ -13,7 +14,7 @@ export interface RetryOptions {
 /** One series of failures. */
 export class Retries {
   #sinceMs: number | undefined;
-  #pauseMs = RETRY_PAUSE_MS_MIN;
+  #failures = 0;
 
   constructor(private readonly options: RetryOptions) {}
 
@@ -22,8 +23,6 @@ export class Retries {
     const { clock, signal, onRetry } = this.options;
     if (clock.monotonicMs() - (this.#sinceMs ??= clock.monotonicMs()) >= OUTAGE_MS_MAX) throw error;
     onRetry?.(error);
-    for (let leftMs = this.#pauseMs; leftMs > 0 && signal?.aborted !== true; leftMs -= RETRY_PAUSE_MS_MIN)
-      await clock.sleep(RETRY_PAUSE_MS_MIN);
-    this.#pauseMs = Math.min(RETRY_PAUSE_MS_MAX, 2 * this.#pauseMs);
+    await pause(clock, backoffMs(OUTAGE_BACKOFF, ++this.#failures), OUTAGE_BACKOFF.firstMs, signal);
   }
 }

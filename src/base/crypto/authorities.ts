@@ -24,3 +24,6 @@ export async function readAuthorities(path: string): Promise<string> {
 export function validityOf(chain: Uint8Array): Pick<X509Certificate, 'validFrom' | 'validTo'> {
   return new X509Certificate(chain);
 }
+
+/** @param code that of a socket's error */
+export const isTlsFailure = (code: string): boolean => /CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code);

@@ -4,8 +4,8 @@ import type { Client, ControlRequest } from '../../admin/operations.js';
 import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
+import { isLoopbackHost } from '../../base/net/proxies.js';
 import type { Output } from './output.js';
-import { isLoopbackHost } from './values.js';
 
 /** @throws OperatingError EINVAL if the endpoint or the token is not valid */
 export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => Client {

@@ -30,6 +30,3 @@ export const noneYet = (things: string, noun: string): string => `There are no $
 
 /** Keeps the parts whose condition holds, as in `present(count > 0 && text)`. */
 export const present = (...parts: readonly (string | false | undefined)[]): string[] => parts.filter((part) => typeof part === 'string');
-
-/** @param hostname as a URL has it */
-export const isLoopbackHost = (hostname: string): boolean => /^(127(\.\d+){3}|\[::1\]|localhost)$/.test(hostname);

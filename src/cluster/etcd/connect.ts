@@ -1,7 +1,7 @@
 /** Checks a machine's settings for etcd, and creates the client. */
 import { Buffer } from 'node:buffer';
 import { systemClock, type Clock } from '../../base/async/clock.js';
-import { refuse } from '../../base/errors.js';
+import { asOperatingError, isErrno, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { printable } from '../../base/printable.js';
 import { timeoutFactor, type EtcdSettings } from '../api/etcd-settings.js';
@@ -12,6 +12,7 @@ import { Endpoint } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
 import { EtcdStore } from './etcd-store.js';
 import { expectStraySockets } from '../../base/async/stray-sockets.js';
+import { retry, steady } from '../../base/tasks/backoff.js';
 import { RoutedStore } from './routed-store.js';
 
 export interface EtcdOptions {
@@ -35,8 +36,6 @@ function checkedUrls(settings: EtcdSettings): string[] {
   if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
   const secure = urls.filter((url) => url.startsWith('https:')).length;
   if (secure > 0 && secure < urls.length) refuse('EINVAL', 'the etcd endpoints must all use https:// or all use http://');
-  // gRPC sends an IP address as the TLS server name. Node verifies the certificate correctly, but would print a warning to the user.
-  if (secure > 0 && urls.some((url) => /\/\/(\[|[\d.]+:)/.test(url))) process.noDeprecation = true;
   if (secure === 0 && (settings.caFile ?? settings.certFile ?? settings.keyFile) !== undefined)
     refuse('EINVAL', 'certificates for etcd need endpoints that begin with https://');
   return urls;
@@ -68,4 +67,13 @@ export async function connectEtcd(settings: EtcdSettings, clusterName: string, o
     return new EtcdStore(new Endpoints(endpoints, clock, log), prefix, clock);
   };
   return new RoutedStore(connect(first), (endpoints) => connect(checkedUrls({ ...settings, endpoints: [...endpoints] })), clock);
+}
+
+/** Repeats `attempt` while etcd is out of reach, and tells `waiting` why. Without `waiting`, it tries once. */
+export function awaitEtcd<T>(attempt: () => Promise<T>, waiting: ((status: string) => void) | undefined): Promise<T> {
+  return retry(systemClock, steady(1000), attempt, (error) => {
+    if (waiting === undefined || !isErrno(error, 'ENOTCONN')) return false;
+    waiting(`Waiting for etcd: ${asOperatingError(error).message}`);
+    return true;
+  });
 }

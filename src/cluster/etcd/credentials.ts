@@ -11,7 +11,7 @@ import type { EtcdSettings } from '../api/etcd-settings.js';
 import { ETCD_REREAD_MS } from '../limits.js';
 
 export interface Access {
-  /** Without a CA file, gRPC trusts the system's authorities. */
+  /** Without a CA file, the system's authorities are trusted. */
   readonly tls: Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined>> | undefined;
   readonly login: { readonly name: string; readonly password: string } | undefined;
 }

@@ -1,6 +1,7 @@
 /** The connection to one member of etcd, with its token. */
 import { ChannelCredentials, Client, connectivityState, Metadata } from '@grpc/grpc-js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
+import { identityOf, trustOf } from '../../base/net/trust.js';
 import { ETCD_PROBE_MS } from '../limits.js';
 import type { Access, Credentials } from './credentials.js';
 import { etcdFailure, isExpiredToken, refusedCertificate, type EtcdFailure } from './etcd-errors.js';
@@ -28,6 +29,18 @@ function metadataOf(token: string | undefined): Metadata {
   metadata.set('hasleader', 'true');
   if (token !== undefined) metadata.set('token', token);
   return metadata;
+}
+
+function createClient(url: string, { tls }: Access): Client {
+  const address = url.replace(/^https?:\/\//, '');
+  if (!url.startsWith('https:')) return new Client(address, ChannelCredentials.createInsecure(), CHANNEL_OPTIONS);
+  const { servername, ...check } = identityOf(new URL(url).hostname);
+  // gRPC's own variable names a private authority too.
+  const security = process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH
+    ? ChannelCredentials.createSsl(tls?.ca, tls?.key, tls?.cert, check)
+    : ChannelCredentials.createFromSecureContext(trustOf(tls), check);
+  // gRPC always sends a server name, and Node refuses an IP address as one.
+  return new Client(address, security, { ...CHANNEL_OPTIONS, 'grpc.ssl_target_name_override': servername || 'etcd.invalid' });
 }
 
 export class Endpoint {
@@ -184,11 +197,7 @@ export class Endpoint {
     if (this.#closed) throw etcdFailure(this.url, 'the connection was closed');
     const service = method.slice(0, method.indexOf('/'));
     let client = this.#clients.get(service);
-    if (client === undefined) {
-      const { ca, key, cert } = this.#access.tls ?? {};
-      const security = this.url.startsWith('https:') ? ChannelCredentials.createSsl(ca, key, cert) : ChannelCredentials.createInsecure();
-      this.#clients.set(service, (client = new Client(this.url.replace(/^https?:\/\//, ''), security, CHANNEL_OPTIONS)));
-    }
+    if (client === undefined) this.#clients.set(service, (client = createClient(this.url, this.#access)));
     return client;
   }
 

@@ -4,7 +4,8 @@ import type { Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import { RETRY_MS_MAX, RETRY_MS_MIN } from '../peers/limits.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
+import { BACKOFF } from '../peers/limits.js';
 import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';
 import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX, LEADER_WAIT_MS } from './limits.js';
@@ -87,7 +88,7 @@ export class LeaderLink {
   async run(attempt: (session: Session) => Promise<Answer>, repeatable: boolean): Promise<unknown> {
     const { peers, partition } = this.#options;
     const endMs = peers.clock.monotonicMs() + LEADER_WAIT_MS;
-    for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+    for (let failures = 1; ; failures++) {
       const answer = await this.#slots.run(() => this.#connected().then(attempt, notConnected));
       if ('ok' in answer) return answer.ok;
       if ('code' in answer) throw new OperatingError(answer.code, answer.message);
@@ -97,7 +98,7 @@ export class LeaderLink {
         throw new OperatingError('EIO', `no leader of partition ${partition} answers: ${answer.again}`, {
           hint: 'Run "ostraka cluster status" to see the nodes and the members of etcd.',
         });
-      await peers.clock.sleep(pauseMs);
+      await peers.clock.sleep(backoffMs(BACKOFF, failures));
     }
   }
 

@@ -12,6 +12,7 @@ import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { undecidedEpoch } from '../../durability/space/older-index.js';
 import type { KeyValueStore } from '../api/key-value.js';
@@ -26,7 +27,7 @@ import {
   CHECKPOINT_INTERVAL_MS,
   CHECKPOINT_LOG_BYTES_MIN,
   CHECKPOINT_POLL_MS,
-  CHECKPOINT_RETRY_MS,
+  CHECKPOINT_BACKOFF,
   INCREMENT_INTERVAL_MS,
   LOG_GRACE_BYTES,
   RUNS_MAX,
@@ -60,7 +61,7 @@ export interface FullRunRequest {
 /** Work that is repeated after a failure. */
 interface Attempts {
   failure: OperatingError | undefined;
-  pauseMs: number;
+  failures: number;
   notBeforeMs: number;
 }
 
@@ -82,7 +83,7 @@ export class Checkpointer {
   readonly #stopping = new AbortController();
   readonly #taking = new Mutex();
   readonly #recording = new Mutex();
-  readonly #takes: Attempts = { failure: undefined, pauseMs: 0, notBeforeMs: 0 };
+  readonly #takes: Attempts = { failure: undefined, failures: 0, notBeforeMs: 0 };
   /** One merge runs for each level, one into the full run, and one that only copies. A large one thus holds up no small ones. */
   readonly #merges = new Map<number | 'full' | 'copy', MergeAttempts>();
   #checkpoint: RecordedCheckpoint;
@@ -231,12 +232,11 @@ export class Checkpointer {
     const { clock, log } = this.#options;
     try {
       await work();
-      Object.assign(attempts, { failure: undefined, pauseMs: 0, notBeforeMs: 0 });
+      Object.assign(attempts, { failure: undefined, failures: 0, notBeforeMs: 0 });
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (attempts.failure === undefined && !this.#stopping.signal.aborted) log('warn', `${what} failed: ${error.message}`);
-      const pauseMs = Math.min(CHECKPOINT_RETRY_MS.max, Math.max(CHECKPOINT_RETRY_MS.first, 2 * attempts.pauseMs));
-      Object.assign(attempts, { failure: error, pauseMs, notBeforeMs: clock.monotonicMs() + pauseMs });
+      Object.assign(attempts, { failure: error, notBeforeMs: clock.monotonicMs() + backoffMs(CHECKPOINT_BACKOFF, ++attempts.failures) });
       throw error;
     }
   }
@@ -287,7 +287,7 @@ export class Checkpointer {
     const unused = new Set(this.#merges.keys());
     for (const merge of due) {
       const kind = merge.runs.length === 1 ? 'copy' : merge.runs[0]?.from === undefined ? 'full' : merge.level;
-      const attempts = this.#merges.get(kind) ?? { failure: undefined, pauseMs: 0, notBeforeMs: 0, inputs: [], unreadable: 0 };
+      const attempts = this.#merges.get(kind) ?? { failure: undefined, failures: 0, notBeforeMs: 0, inputs: [], unreadable: 0 };
       this.#merges.set(kind, attempts);
       unused.delete(kind);
       const overlaps = [...this.#merges.values()].some(({ inputs }) => merge.runs.some((run) => hasRun(inputs, run)));

@@ -1,9 +1,10 @@
 /** Keeps a working replica up to date with a log that another node leads. It retries after every failure until it is stopped. */
 import { asOperatingError, isErrno } from '../../base/errors.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { applyBatch, catchUp, type CatchUpOptions } from './catch-up.js';
 import { batchPrefix } from './layout.js';
-import { FOLLOW_CHECK_MS, FOLLOW_RETRY_MS } from './limits.js';
+import { FOLLOW_CHECK_MS, FOLLOW_BACKOFF } from './limits.js';
 import type { RestorableReplica } from './restore.js';
 
 /** `damage` describes what a verification has found. */
@@ -56,7 +57,7 @@ export class Follower {
 
   async #run(): Promise<void> {
     const { openReplica, log, partition } = this.#options;
-    for (let pauseMs = 0; !this.#stopped;)
+    for (let failures = 0; !this.#stopped;)
       try {
         const replica = (this.#replica ??= await openReplica());
         await this.#follow({
@@ -66,15 +67,17 @@ export class Follower {
           signal: this.#stopping.signal,
           behind: () => (this.#caughtUp = false),
         });
-        pauseMs = 0;
+        failures = 0;
       } catch (thrown) {
         const { message, hint } = asOperatingError(thrown);
         this.#caughtUp = false;
         if (this.#stopping.signal.aborted) break;
         if (this.#failure === undefined) log('warn', `partition ${partition} cannot be followed: ${message}`);
         this.#failure = hint === undefined ? message : `${message}. ${hint}`;
-        pauseMs = Math.min(FOLLOW_RETRY_MS.max, Math.max(FOLLOW_RETRY_MS.first, 2 * pauseMs));
-        await this.#atMost(pauseMs, (ended) => new Promise((resolve) => ended.addEventListener('abort', resolve)));
+        await this.#atMost(
+          backoffMs(FOLLOW_BACKOFF, ++failures),
+          (ended) => new Promise((resolve) => ended.addEventListener('abort', resolve)),
+        );
       }
     this.#caughtUp = false;
     await this.#replica?.close();

@@ -6,7 +6,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { COMPACTION_HINT, type KeyValueStore } from '../api/key-value.js';
-import { CHECKPOINT_RETRY_MS, UNCOMPACTED_MS_MAX } from './limits.js';
+import { CHECKPOINT_BACKOFF, UNCOMPACTED_MS_MAX } from './limits.js';
 
 export interface CompactorOptions {
   readonly kv: Pick<KeyValueStore, 'compact' | 'isCompacted'>;
@@ -60,7 +60,7 @@ export class HistoryCompactor {
       const error = asOperatingError(thrown);
       if (error.code === 'EACCES') await this.#refused(pending.first, pending.last).catch(ignoreFailure);
       else this.trouble = new OperatingError(error.code, `etcd's history could not be compacted: ${error.message}`, { hint: error.hint });
-      this.#retryMs = clock.monotonicMs() + CHECKPOINT_RETRY_MS.max;
+      this.#retryMs = clock.monotonicMs() + CHECKPOINT_BACKOFF.maxMs;
     }
   }
 

@@ -55,14 +55,14 @@ export const CHECKPOINT_INTERVAL_FACTOR = 20;
 /** How often a leader tests whether a checkpoint is due. */
 export const CHECKPOINT_POLL_MS = 1000;
 /** The pause after a failed or incomplete checkpoint. It doubles with each one in a row. */
-export const CHECKPOINT_RETRY_MS = { first: 1000, max: 30_000 } as const;
+export const CHECKPOINT_BACKOFF = { firstMs: 1000, maxMs: 30_000 } as const;
 /** A run is stored in objects of about this size. Its writer and its reader each hold one in memory. */
 export const CHECKPOINT_PART_BYTES = MiB;
 
 /** A follower compares its replica with the head at this interval, because a silent watch does not prove that it is up to date. */
 export const FOLLOW_CHECK_MS = 5000;
 /** The pause after a follower has failed. It doubles with each failure in a row. */
-export const FOLLOW_RETRY_MS = { first: 250, max: 5000 } as const;
+export const FOLLOW_BACKOFF = { firstMs: 250, maxMs: 5000 } as const;
 
 /** A write to a store needs a confirmation of the leadership that is at most this old. */
 export const CONFIRMATION_MS_MAX = 2000;

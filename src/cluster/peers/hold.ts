@@ -1,9 +1,10 @@
 /** Paces the attempts of one request to reach a leader, and decides when to give up. */
 import type { Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import { ClusterError, summaryOf } from '../../frontend/s3/api/partition.js';
 import type { ClusterView } from '../api/cluster-view.js';
-import { HOLD_MS, NO_ETCD_MS, NO_LEADER_MS, RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
+import { BACKOFF, HOLD_MS, NO_ETCD_MS, NO_LEADER_MS } from './limits.js';
 
 /** An S3 client learns only `what`, or the summary of the cause, because the cause's message may name addresses. */
 export function unreachable(what: string, cause: OperatingError | string): ClusterError {
@@ -18,7 +19,7 @@ export class Hold {
   #heldMs = 0;
   #noLeaderMs = 0;
   #noEtcdMs = 0;
-  #pauseMs = RETRY_MS_MIN;
+  #failures = 0;
   #countedMs: number | undefined;
 
   constructor(
@@ -47,8 +48,7 @@ export class Hold {
     }
     const ended = new AbortController();
     // Unlike a timer of `after`, a sleep keeps the process alive.
-    await Promise.race([view.changed(ended.signal), clock.sleep(this.#pauseMs)]);
+    await Promise.race([view.changed(ended.signal), clock.sleep(backoffMs(BACKOFF, ++this.#failures))]);
     ended.abort();
-    this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MS_MAX);
   }
 }

@@ -20,8 +20,7 @@ export const HOLD_MS = 50_000;
 /** The wait while etcd does not answer. It outlasts an election among etcd's members. */
 export const NO_ETCD_MS = 6000;
 /** The pause before another attempt doubles from the first value to the second. A change of a leader ends it at once. */
-export const RETRY_MS_MIN = 10;
-export const RETRY_MS_MAX = 250;
+export const BACKOFF = { firstMs: 10, maxMs: 250 };
 
 /** The interval at which open streams are compared with the leaders. */
 export const STREAM_CHECK_MS = 500;

@@ -1,9 +1,10 @@
 /** Runs an operation at the owner of its key, and repeats it while that key is moving. */
 import { intersection, isSplit, rangeOf, type OwnedSpan } from '../../base/data/bucket-layout.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
 import { ObjectError, type Bucket, type ListOptions } from '../../namespace/api/object-store.js';
 import { toBytes } from '../../objects/keys.js';
-import { KEY_WAIT_MS, RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
+import { KEY_WAIT_MS, BACKOFF } from './limits.js';
 import type { ListRange } from './listings.js';
 import type { RangeContext } from './protocol.js';
 
@@ -36,7 +37,7 @@ export class KeyRouter {
   async inRange<T>({ name }: Bucket, key: string, attempt: (range: OwnedSpan) => Promise<T>): Promise<T> {
     const { layouts, clock, partition } = this.context;
     const endMs = clock.monotonicMs() + KEY_WAIT_MS;
-    for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+    for (let failures = 1; ; failures++) {
       const layout = layouts.known(name);
       // A bucket that is gone or hidden here may be another one elsewhere, for which the request is not authorised.
       if (layout === undefined || (!isSplit(layout) && layout.primary !== partition))
@@ -47,7 +48,7 @@ export class KeyRouter {
       } catch (thrown) {
         const reason = thrown instanceof ObjectError ? thrown.reason : undefined;
         if ((reason !== 'KeyMoved' && reason !== 'KeyMoving') || clock.monotonicMs() > endMs) throw thrown;
-        await clock.sleep(pauseMs);
+        await clock.sleep(backoffMs(BACKOFF, failures));
         if (reason === 'KeyMoved' && range.partition !== partition) await layouts.read(name);
       }
     }

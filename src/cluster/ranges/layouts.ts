@@ -13,7 +13,7 @@ import type { RangeParts } from '../../partitioning/ranges/parts.js';
 import type { StoredValue } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { partitionIn, type BucketMap } from '../partitions/bucket-map.js';
-import { RETRY_MS_MAX } from './limits.js';
+import { BACKOFF } from './limits.js';
 
 export interface Entry {
   readonly layout: Layout;
@@ -121,7 +121,7 @@ export class Layouts {
     const { clock, checkRunning } = this.options;
     // The time lets the layouts of a new bucket outrank those of a deleted one with its name.
     const next = { ...layout, ...changes, generation: Math.max(layout.generation + 1, Math.floor(toMs(clock.now()))) };
-    for (; ; await clock.sleep(RETRY_MS_MAX))
+    for (; ; await clock.sleep(BACKOFF.maxMs))
       try {
         if ((await this.#write(next, revision)) !== undefined) return next;
         await this.find(layout.name);

@@ -7,8 +7,7 @@ export const RANGES_MAX = 100;
 /** A partition asks the primary of a split bucket this often for the settings and for the usage of its quota. A failed move resumes then. */
 export const FOLLOW_MS = 1000;
 /** A request whose key is moving tries again after pauses that double between these bounds, and fails after the last value. */
-export const RETRY_MS_MIN = 5;
-export const RETRY_MS_MAX = 200;
+export const BACKOFF = { firstMs: 5, maxMs: 200 };
 export const KEY_WAIT_MS = 30_000;
 /** The scheduled snapshots of two partitions are up to 15 s apart. The source keeps the moved keys for this long after the target's. */
 export const SNAPSHOT_GAP_MS = 20_000;

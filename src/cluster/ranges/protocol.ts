@@ -2,6 +2,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { KeySpan } from '../../base/data/bucket-layout.js';
 import type { Log } from '../../base/log.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import type { WithTerms } from '../../frontend/s3/api/store.js';
 import type * as api from '../../namespace/api/object-store.js';
@@ -15,7 +16,7 @@ import type { MovedRecord, SharedBucket } from '../../partitioning/ranges/record
 import type { Usage } from '../../namespace/transactions/quotas.js';
 import type { SourceMethods } from '../partitions/remote-source.js';
 import type { Layouts } from './layouts.js';
-import { RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
+import { BACKOFF } from './limits.js';
 
 /** The revision of the bucket's entry identifies one attempt to send a span. */
 export interface Transfer {
@@ -119,10 +120,10 @@ export function localBucket({ parts }: RangeContext, name: string): api.Bucket {
 /** Resolves with false if the condition does not hold within the time. */
 export async function waitFor({ clock, checkRunning }: RangeContext, limitMs: number, holds: () => boolean): Promise<boolean> {
   const endMs = clock.monotonicMs() + limitMs;
-  for (let pauseMs = RETRY_MS_MIN; !holds(); pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+  for (let failures = 1; !holds(); failures++) {
     if (clock.monotonicMs() >= endMs) return false;
     checkRunning();
-    await clock.sleep(pauseMs);
+    await clock.sleep(backoffMs(BACKOFF, failures));
   }
   return true;
 }

@@ -6,7 +6,8 @@ import type { S3ClientConfig } from '@aws-sdk/client-s3';
 import { fromIni } from '@aws-sdk/credential-provider-ini';
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { CREDENTIALS_REREAD_MS } from './limits.js';
+import { createAgents } from '../../base/net/agents.js';
+import { CREDENTIALS_MARGIN_MS, CREDENTIALS_REQUEST_MS, CREDENTIALS_REREAD_MS } from './limits.js';
 
 type Credentials = Awaited<ReturnType<ReturnType<typeof fromIni>>>;
 
@@ -16,9 +17,6 @@ export interface StoreCredentials {
   readonly secretAccessKey: string;
   readonly sessionToken?: string | undefined;
 }
-
-/** The SDK asks for new credentials this long before the old ones expire. */
-const SDK_REFRESH_MS = 300_000;
 
 function variable(name: string): string | undefined {
   return process.env[name] === '' ? undefined : process.env[name];
@@ -34,15 +32,19 @@ export function credentialsFor(address: string, chosen: string | undefined, regi
     if (container !== undefined || variable('AWS_EC2_METADATA_DISABLED') === 'false') return undefined;
   }
   const profile = chosen ?? variable('AWS_PROFILE') ?? 'default';
+  const requestHandler = { ...createAgents(), requestTimeout: CREDENTIALS_REQUEST_MS, throwOnRequestTimeout: true };
   let last: Credentials | undefined;
   return async () => {
     // A file that is being rewritten must not take the store offline, so the previous keys stay in use.
-    const found = await fromIni({ profile, ignoreCache: true, clientConfig: { region } })().catch((thrown: unknown) => {
+    const found = await fromIni({ profile, ignoreCache: true, clientConfig: { region, requestHandler } })().catch((thrown: unknown) => {
       if (last !== undefined && last.expiration === undefined) return last;
       throw noCredentials(address, profile, thrown);
     });
     last = found;
-    return { ...found, expiration: found.expiration ?? new Date(clock.now().seconds * 1000 + SDK_REFRESH_MS + CREDENTIALS_REREAD_MS) };
+    return {
+      ...found,
+      expiration: found.expiration ?? new Date(clock.now().seconds * 1000 + CREDENTIALS_MARGIN_MS + CREDENTIALS_REREAD_MS),
+    };
   };
 }
 

@@ -1,4 +1,5 @@
 /** Sorts what the AWS SDK throws into operating errors, and says which of them are worth another attempt. */
+import { isTlsFailure } from '../../base/crypto/authorities.js';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 
 /** Why another attempt may succeed. A `lost` request got no answer although later ones did, and a `silent` store answers nothing. */
@@ -59,7 +60,7 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
     const hint = 'Check the endpoint, the network, and that the store is running.';
     return new StoreError('ENOTCONN', `the store cannot be reached: ${message || code}`, { disk, hint, transience: 'unreachable' });
   }
-  if (/CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code)) {
+  if (isTlsFailure(code)) {
     const hint = 'Check that the endpoint uses TLS under this name. For a private certificate authority, add "&ca=FILE" to the address.';
     return new StoreError('ENOTCONN', `the TLS connection to the store failed: ${message}`, { disk, hint });
   }

@@ -5,10 +5,6 @@ import { KiB } from '../../base/limits.js';
 export const CONNECTIONS_MAX = 32;
 /** The listings and deletions at a time. A store without batch deletion needs one request for each key. */
 export const SMALL_CONNECTIONS_MAX = 16;
-/** An idle connection is closed before the store closes it. It is also closed before a stalled request is retried, which needs a new one. */
-export const IDLE_CONNECTION_MS = 2500;
-/** The time for connecting to one address of a host before the next is tried. Node's 250 ms are too few for a busy link. */
-export const ADDRESS_ATTEMPT_MS = 1500;
 
 /** The default time-out. On an idle link, a first attempt is abandoned after this long without progress. It doubles with each such attempt. */
 export const TIMEOUT_MS = 3000;
@@ -35,8 +31,7 @@ export const RETRY_TIMEOUTS = 2.7;
 export const THROTTLED_TIMEOUTS = 20;
 
 /** The pause before a retry is random, up to a bound that doubles from the first value to the second. */
-export const BACKOFF_MS_MIN = 50;
-export const BACKOFF_MS_MAX = 3000;
+export const BACKOFF = { firstMs: 50, maxMs: 3000 };
 /** The attempts after refused or broken connections. They are few, so that writes soon go on without a store that is down. */
 export const UNREACHABLE_ATTEMPTS_MAX = 4;
 /** The attempts that a store leaves unanswered while it answers others. Together they take seven time-outs. */
@@ -60,3 +55,7 @@ export const BUCKET_SETTINGS_AGE_MS = 60_000;
 export const KEYS_PER_REQUEST_MAX = 1000;
 /** The credentials file is read again this often, so that keys can be rotated while the pool runs. */
 export const CREDENTIALS_REREAD_MS = 10_000;
+/** The SDK asks for new credentials this long before the old ones expire, and so does a migration. */
+export const CREDENTIALS_MARGIN_MS = 300_000;
+/** The time for one request to a service that issues credentials. */
+export const CREDENTIALS_REQUEST_MS = 30_000;

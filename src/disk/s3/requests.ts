@@ -12,6 +12,7 @@
 import { limitWait, type Clock, type Random } from '../../base/async/clock.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import { StoreError, storeFailure, type Transience } from './failures.js';
 import * as limits from './limits.js';
 
@@ -128,7 +129,7 @@ export class Requests {
         if (transience === 'stalled') this.#timedOut++;
         throw error;
       }
-      const pauseMs = random.below(Math.min(limits.BACKOFF_MS_MAX, limits.BACKOFF_MS_MIN * 2 ** attempts));
+      const pauseMs = random.below(backoffMs(limits.BACKOFF, attempts + 1));
       call.spentMs += pauseMs;
       await clock.sleep(pauseMs);
     }

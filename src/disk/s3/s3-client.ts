@@ -1,25 +1,17 @@
 /** The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand, because it loads the AWS SDK. */
 import { Buffer } from 'node:buffer';
-import { Agent as HttpAgent } from 'node:http';
-import { Agent as HttpsAgent } from 'node:https';
 import { DeleteObjectCommand, DeleteObjectsCommand, GetObjectCommand, ListObjectsV2Command, S3Client } from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { lengthOf } from '../../base/data/bytes.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { createAgents } from '../../base/net/agents.js';
 import type { ListedPage, ListOptions } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
 import { backupRisks } from './backup-risks.js';
 import { harmfulSetting } from './bucket-settings.js';
 import { credentialsFor, type StoreCredentials } from './credentials.js';
 import { statusOf, StoreError } from './failures.js';
-import {
-  ADDRESS_ATTEMPT_MS,
-  BUCKET_SETTINGS_AGE_MS,
-  FAILED_ATTEMPTS_MAX,
-  IDLE_CONNECTION_MS,
-  KEYS_PER_REQUEST_MAX,
-  SMALL_CONNECTIONS_MAX,
-} from './limits.js';
+import { BUCKET_SETTINGS_AGE_MS, FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
@@ -42,7 +34,6 @@ export function createSdkClient(
 ): S3Client {
   // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
-  const agent = { keepAlive: true, timeout: IDLE_CONNECTION_MS, autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS };
   const credentials = keys ? copyOf(keys) : credentialsFor(address, profile, region, systemClock);
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return new S3Client({
@@ -63,11 +54,7 @@ export function createSdkClient(
     expectContinueHeader: false,
     cacheMiddleware: true,
     logger,
-    requestHandler: {
-      httpAgent: new HttpAgent(agent),
-      httpsAgent: new HttpsAgent({ ...agent, ca }),
-      logger,
-    },
+    requestHandler: { ...createAgents({ ca }), logger },
   });
 }
 

@@ -8,10 +8,11 @@ import type { Clock } from '../../base/async/clock.js';
 import { retryOnShortage } from '../../base/async/descriptors.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';
 import type { DeliveryReport, EventReport } from '../api/event-report.js';
 import { isAtLeast, type EventState, type EventStore } from '../events/event-store.js';
-import { FAILURES_SHOWN_MIN, GIVE_UP_SECONDS, RETRY_MS, RETRY_MS_MAX } from './limits.js';
+import { BACKOFF, FAILURES_SHOWN_MIN, GIVE_UP_SECONDS } from './limits.js';
 import { readReceivers, shownTarget, type Receiver } from './receivers.js';
 import { send } from './send.js';
 
@@ -47,10 +48,6 @@ export function failureNotes(state: EventState, receivers: readonly Receiver[]):
     const { failures, error } = deliveryOf(state, receiver);
     return failures < FAILURES_SHOWN_MIN ? [] : [`Alerts do not reach ${nameOf(receiver)} (${shownTarget(receiver)}): ${error}.`];
   });
-}
-
-export function retryDelayMs(failures: number): number {
-  return Math.min(RETRY_MS * 2 ** (failures - 1), RETRY_MS_MAX);
 }
 
 export interface DispatcherOptions {
@@ -155,7 +152,7 @@ export class Dispatcher {
         if (now - event.time > GIVE_UP_SECONDS) Object.assign(delivery, { after: event.id, dropped: delivery.dropped + 1 });
       }
       await store.save();
-      if (error !== null) this.#retryAtMs.set(keyOf(receiver), clock.monotonicMs() + retryDelayMs(delivery.failures));
+      if (error !== null) this.#retryAtMs.set(keyOf(receiver), clock.monotonicMs() + backoffMs(BACKOFF, delivery.failures));
       if (error !== null || signal.aborted) return;
     }
   }

@@ -1,8 +1,7 @@
 /** Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/guides/monitoring.md has the formats. */
-import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
-import { limitWait, systemClock } from '../../base/async/clock.js';
+import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
@@ -62,32 +61,13 @@ function webhookRequest(format: Receiver['format'], alert: Alert): { headers: Re
   return { headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(format === 'slack' ? { text } : { ...alert, text }) };
 }
 
-/** A redirection is not followed, because it would send the message to a host that the operator did not name. */
 async function post({ target, format }: Receiver, alert: Alert, signal: AbortSignal): Promise<void> {
-  const url = new URL(target);
-  const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
+  const http = new (await import('../../base/net/http.js')).HttpClient(new URL(target));
   const { headers, body } = webhookRequest(format, alert);
-  const allHeaders = { ...headers, 'Content-Length': Buffer.byteLength(body), 'User-Agent': 'Ostraka' };
-  const sent = request(url, { method: 'POST', headers: allHeaders, agent: false, signal });
-  const cancel = limitWait(systemClock, DELIVERY_TIMEOUT_MS, () => {
-    sent.destroy(new OperatingError('ETIMEDOUT', `it did not answer within ${DELIVERY_TIMEOUT_MS / 1000} seconds`));
-  });
-  try {
-    const status = await new Promise<number>((resolve, reject) => {
-      // The other end chooses these errors, so none of them is a bug here.
-      sent.on('error', (error: NodeJS.ErrnoException) => {
-        reject(error instanceof OperatingError ? error : new OperatingError('EIO', `the request failed with ${error.code ?? error.name}`));
-      });
-      sent.on('close', () => reject(new OperatingError('ECONNRESET', 'it closed the connection without an answer')));
-      sent.on('response', (response) => resolve(response.statusCode ?? 0));
-      sent.end(body);
-    });
-    // The body of the answer is not shown, because it may repeat the URL.
-    if (status < 200 || status > 299) throw new OperatingError('EIO', `it answered with HTTP status ${status}`);
-  } finally {
-    cancel();
-    sent.destroy();
-  }
+  const request = { method: 'POST', headers: { ...headers, 'User-Agent': 'Ostraka' }, body, signal, limitMs: DELIVERY_TIMEOUT_MS };
+  const { statusCode: status = 0 } = await http.send(request).finally(() => http.close());
+  // The body of the answer is not shown, because it may repeat the URL.
+  if (status < 200 || status > 299) throw new OperatingError('EIO', `it answered with HTTP status ${status}`);
 }
 
 async function run(words: readonly string[], options: Omit<HelperOptions, 'timeoutMs'>): Promise<void> {

@@ -1,6 +1,7 @@
 /** The options with which a command is told how to reach etcd, and the connection that they or a definition describe. */
 import { resolve } from 'node:path';
 import { refuse } from '../../../base/errors.js';
+import { isLoopbackHost } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../../cluster/api/etcd-settings.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
@@ -9,7 +10,6 @@ import type { Folders } from '../../../config/folders.js';
 import { checkPoolName, findDefinition } from '../../../config/pool-definition.js';
 import { type Given, invalid } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
-import { isLoopbackHost } from '../../shared/values.js';
 
 const ETCD_PORT = 2379;
 

@@ -7,7 +7,7 @@ import { exists } from '../../../base/owned-files.js';
 import { printable, shellWord } from '../../../base/printable.js';
 import { checkCalendar } from '../../../base/values/calendar.js';
 import { partitionName } from '../../../cluster/api/partition-name.js';
-import { connectionVariables } from '../../../config/connection-variables.js';
+import { connectionVariables, secretVariables } from '../../../config/connection-variables.js';
 import { ownUid, type Folders } from '../../../config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../config/mount-options.js';
 import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
@@ -116,6 +116,8 @@ function unitEnvironment({ output }: Context, hasStores: boolean): Record<string
   const { env } = process;
   if (hasStores && env.AWS_SECRET_ACCESS_KEY)
     output.warning('the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Put them into ~/.aws/credentials.');
+  for (const name of secretVariables(env))
+    output.warning(`the service will not get ${name}, which holds a password. Put it into an EnvironmentFile with "systemctl edit".`);
   const folders = FOLDER_VARIABLES.flatMap((name) => (env[name] ? [[name, resolve(env[name])] as const] : []));
   // Backups, targets and alerts can be added while the service runs, so every pool gets these.
   return { ...Object.fromEntries(folders), ...connectionVariables(env) };

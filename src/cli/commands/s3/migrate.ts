@@ -6,7 +6,7 @@ import { asOperatingError, OperatingError, refuse } from '../../../base/errors.j
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../durability/jobs/progress.js';
-import { keysOf } from '../../../migration/access.js';
+import { keysOf, PROFILE_NAME, type SourceAccess } from '../../../migration/access.js';
 import { fractionOf, isRunning } from '../../../migration/progress.js';
 import { normaliseSource, type Migration, type Problem } from '../../../migration/reports.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
@@ -197,7 +197,7 @@ were left out, and 1 if something has failed that another run may copy.`,
   const from = normaliseSource(url);
   if (ca !== undefined && from.startsWith('http:')) refuse('EINVAL', '--ca needs a source with https://');
   // A running daemon sees neither this command's environment nor its home. Another machine uses its own profile.
-  const keys = session.remote ? { profile } : { credentials: await keysOf({ from, profile, region }, systemClock) };
+  const keys = session.remote ? { profile } : await ownKeys(session, { from, profile, region });
   const access = { from, region, ...keys, ca: ca === undefined ? undefined : await readAuthorities(ca) };
   return session.open(async (client, { unmounted }) => {
     const wanted = async (): Promise<readonly string[]> => chosen ?? (await client.request({ verb: 'migrate-buckets', ...access })).buckets;
@@ -212,3 +212,13 @@ were left out, and 1 if something has failed that another run may copy.`,
     await report(session, client, runs, [...refused, ...lost(begun, runs), ...late]);
   });
 });
+
+async function ownKeys({ output }: Session, access: SourceAccess): Promise<Pick<SourceAccess, 'credentials' | 'profile'>> {
+  const credentials = await keysOf(access, systemClock);
+  if (credentials.sessionToken === undefined) return { credentials };
+  const profile = access.profile ?? (process.env.AWS_PROFILE || 'default');
+  const isRenewable = credentials.expiresSeconds !== undefined && PROFILE_NAME.test(profile);
+  const fate = isRenewable ? `The daemon renews them if it can use the profile "${profile}" too` : 'If they expire, run the command again';
+  output.warning(`the keys for the source are temporary. ${fate}.`);
+  return { credentials, profile: isRenewable ? profile : undefined };
+}

@@ -1,6 +1,7 @@
 /** The names, addresses and CAs of providers. Every daemon loads this file, so it must stay small. */
 import { X509Certificate } from 'node:crypto';
 import { crashOnBug, refuse } from '../../../base/errors.js';
+import { isLoopbackHost } from '../../../base/net/proxies.js';
 import type { Provider } from '../../../namespace/api/accounts.js';
 import { ACCOUNT } from '../policy/arns.js';
 
@@ -13,12 +14,10 @@ export const PROVIDER_ARN_PREFIX = `arn:aws:iam::${ACCOUNT}:oidc-provider/`;
 
 export const providerArn = ({ settings }: Provider): string => PROVIDER_ARN_PREFIX + issuerName(settings.issuer);
 
-const isLoopback = ({ hostname }: URL): boolean => /^(127(\.\d+){3}|\[::1\]|localhost)$/.test(hostname);
-
 /** Returns true if the server may contact this address of a provider. */
 export function isPermitted(url: URL, { issuer, allowHttp }: Pick<Provider['settings'], 'issuer' | 'allowHttp'>): boolean {
   if (url.protocol !== 'http:') return url.protocol === 'https:';
-  return allowHttp || (isLoopback(url) && isLoopback(new URL(issuer)));
+  return allowHttp || (isLoopbackHost(url.hostname) && isLoopbackHost(new URL(issuer).hostname));
 }
 
 /** Returns only the certificates, so that a private key in the same file is not stored. */

@@ -1,9 +1,8 @@
 /** Sends every request to a provider. It follows no redirect, bounds the time and the size, and trusts the provider's own CA. */
-import { Buffer } from 'node:buffer';
-import { request as httpRequest, type IncomingMessage } from 'node:http';
-import { request as httpsRequest } from 'node:https';
+import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
-import { OperatingError } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { HttpClient, readBody } from '../../../base/net/http.js';
 import { printable } from '../../../base/printable.js';
 import type { Provider } from '../../../namespace/api/accounts.js';
 import { isPermitted } from './issuers.js';
@@ -41,39 +40,20 @@ export async function providerFetch({ settings }: Provider, clock: Clock, addres
     );
   const { method, headers, body } = wanted;
   if (!Object.values(headers).every((value) => /^[ -~]*$/.test(value))) throw new ProviderError('the provider has sent an invalid token');
-  const send = url.protocol === 'https:' ? httpsRequest : httpRequest;
-  const request = send(url, { method, headers, agent: false, ...(settings.ca !== '' && { ca: settings.ca }) });
-  const { promise, cancel } = exchange(request, clock, url.origin + url.pathname);
-  request.end(body instanceof URLSearchParams ? body.toString() : undefined);
-  return promise.finally(() => {
-    cancel();
-    request.destroy();
-  });
-}
-
-function exchange(
-  request: ReturnType<typeof httpRequest>,
-  clock: Clock,
-  place: string,
-): { promise: Promise<Response>; cancel: () => void } {
-  let fail: (problem: string, hint?: string) => void;
-  const promise = new Promise<Response>((resolve, reject) => {
-    fail = (problem, hint) => reject(new ProviderError(`${place} ${problem}`, hint));
-    const failed = ({ message, code }: NodeJS.ErrnoException): void =>
-      fail(`cannot be reached: ${message || code}`, /certificate/.test(message) ? 'Give a private CA with --ca-file.' : undefined);
-    request.on('error', failed).on('response', (response) => {
-      const status = response.statusCode ?? 0;
-      if (status !== 200 && (status < 400 || status > 499)) fail(`answers with the status ${status}`);
-      const pieces: Buffer[] = [];
-      let bytes = 0;
-      response.on('error', failed).on('data', (piece: Buffer) => {
-        if ((bytes += piece.length) <= PROVIDER_RESPONSE_BYTES_MAX) pieces.push(piece);
-        else fail(`answers with more than ${PROVIDER_RESPONSE_BYTES_MAX} bytes`);
-      });
-      response.on('end', () => {
-        if (status === 200 || (status >= 400 && status <= 499)) resolve(responseOf(response, Buffer.concat(pieces)));
-      });
-    });
-  });
-  return { promise, cancel: clock.after(PROVIDER_TIMEOUT_MS, () => fail(`has not answered in ${PROVIDER_TIMEOUT_MS / 1000} seconds`)) };
+  const [http, place] = [new HttpClient(url, { ca: settings.ca }, clock), url.origin + url.pathname];
+  const failed = (thrown: unknown): never => {
+    const { code, message } = asOperatingError(thrown);
+    if (code === 'E2BIG') throw new ProviderError(`${place} answers with more than ${PROVIDER_RESPONSE_BYTES_MAX} bytes`);
+    if (code === 'ETIMEDOUT') throw new ProviderError(`${place} has not answered in ${PROVIDER_TIMEOUT_MS / 1000} seconds`);
+    throw new ProviderError(`${place} cannot be reached: ${message}`, code === 'EPROTO' ? 'Give a private CA with --ca-file.' : undefined);
+  };
+  try {
+    const form = body instanceof URLSearchParams ? body.toString() : undefined;
+    const response = await http.send({ method, headers, body: form, limitMs: PROVIDER_TIMEOUT_MS }).catch(failed);
+    const status = response.statusCode ?? 0;
+    if (status !== 200 && (status < 400 || status > 499)) throw new ProviderError(`${place} answers with the status ${status}`);
+    return responseOf(response, await readBody(response, PROVIDER_RESPONSE_BYTES_MAX).catch(failed));
+  } finally {
+    http.close();
+  }
 }

@@ -2,7 +2,7 @@
 import { MiB } from '../../../base/limits.js';
 
 /** A worker that has died is replaced at once. If that one ends within STEADY_MS too, the pause doubles from the first to the longest. */
-export const REPLACE_PAUSE_MS = { first: 100, longest: 2000 } as const;
+export const REPLACE_BACKOFF = { firstMs: 100, maxMs: 2000 } as const;
 export const STEADY_MS = 10_000;
 /** A worker sends a message at least this often. */
 export const HEARTBEAT_MS = 1000;

@@ -9,6 +9,7 @@ import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { allSettled, asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { ownBuild } from '../../../base/own-build.js';
+import { backoffMs } from '../../../base/tasks/backoff.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { BodyBytes, Limits, Load } from '../api/load.js';
 import { urlOf, type S3Server, type S3ServerOptions, type WorkersState } from '../api/server.js';
@@ -16,7 +17,7 @@ import type { KeyPair } from '../api/shared-load.js';
 import { limitsWithinDescriptors } from '../overload/descriptors.js';
 import { SharedTables, sharedTablesBytes } from '../overload/shared-tables.js';
 import { CLOSE_GRACE_MS, DRAIN_GRACE_MS, FAREWELL_MS } from '../protocol/limits.js';
-import { CLOSE_MARGIN_MS, LINGER_MS, REPLACE_PAUSE_MS, STEADY_MS } from './limits.js';
+import { CLOSE_MARGIN_MS, LINGER_MS, REPLACE_BACKOFF, STEADY_MS } from './limits.js';
 import { openListener } from './listening-socket.js';
 import { mapMemory, type WorkerSettings } from './protocol.js';
 import { createMemoryFile, WorkerProcess, type WorkerProcessOptions } from './worker-process.js';
@@ -144,8 +145,8 @@ class WorkerServer implements S3Server {
     closeDescriptor(this.#tablesFile);
   }
 
-  /** @param pauseMs the time that has passed since the last worker with this number ended @throws OperatingError */
-  async #startWorker(number: number, pauseMs: number): Promise<void> {
+  /** @param failures how many workers with this number have ended early in a row @throws OperatingError */
+  async #startWorker(number: number, failures: number): Promise<void> {
     const { options, listener } = this;
     const startedMs = options.clock.monotonicMs();
     const worker = await WorkerProcess.spawn({ ...options, listener, tables: this.#tablesFile, generation: () => this.#tables.generation });
@@ -158,7 +159,7 @@ class WorkerServer implements S3Server {
       if (!this.#serving.delete(worker) || this.#closed !== undefined) return;
       options.log('error', `an S3 worker has ended (${cause}): its requests have failed, and another takes its place`, { pid: worker.pid });
       this.#replaced++;
-      this.#replace(number, options.clock.monotonicMs() - startedMs < STEADY_MS && this.#replaced > 1 ? longerPause(pauseMs) : 0);
+      this.#replace(number, options.clock.monotonicMs() - startedMs < STEADY_MS && this.#replaced > 1 ? failures + 1 : 0);
     });
     try {
       await (this.#closed === undefined ? worker.start(this.#settings(number)) : worker.close(0, 0));
@@ -168,11 +169,11 @@ class WorkerServer implements S3Server {
     }
     // The worker may have died right after its answer.
     if (this.#processes.get(number) === worker) this.#serving.add(worker);
-    else if (this.#closed === undefined) this.#replace(number, longerPause(pauseMs));
+    else if (this.#closed === undefined) this.#replace(number, failures + 1);
     this.#failure = undefined;
   }
 
-  #replace(number: number, pauseMs: number): void {
+  #replace(number: number, failures: number): void {
     const { clock, log } = this.options;
     const failed = (thrown: unknown): void => {
       const error = asOperatingError(thrown);
@@ -180,11 +181,13 @@ class WorkerServer implements S3Server {
       if (error.message !== this.#failure?.message)
         log('error', `an S3 worker could not be replaced: ${error.message}`, { hint: error.hint });
       this.#failure = error;
-      this.#replace(number, longerPause(pauseMs));
+      this.#replace(number, failures + 1);
     };
     this.#pauses.set(
       number,
-      clock.after(pauseMs, () => this.#pending.track(this.#startWorker(number, pauseMs).catch(failed))),
+      clock.after(failures && backoffMs(REPLACE_BACKOFF, failures), () =>
+        this.#pending.track(this.#startWorker(number, failures).catch(failed)),
+      ),
     );
   }
 
@@ -199,10 +202,6 @@ class WorkerServer implements S3Server {
       partition: partition && { socket: partition.socket, url: partition.url, hasOthers: others !== undefined },
     };
   }
-}
-
-function longerPause(pauseMs: number): number {
-  return Math.min(Math.max(2 * pauseMs, REPLACE_PAUSE_MS.first), REPLACE_PAUSE_MS.longest);
 }
 
 function addBytes(sum: { bytesIn: number; bytesOut: number }, { bytesIn, bytesOut }: BodyBytes): void {
