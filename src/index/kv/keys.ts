@@ -208,3 +208,11 @@ export class KeyReader {
     if (this.#at !== this.#key.length) throw new DecodeError(`${this.#key.length - this.#at} bytes too many in a key`);
   }
 }
+
+/** Reads all elements of a key. @throws DecodeError also if some are left */
+export function parseKey<T>(key: Uint8Array, read: (reader: KeyReader) => T): T {
+  const reader = new KeyReader(key);
+  const parsed = read(reader);
+  reader.end();
+  return parsed;
+}

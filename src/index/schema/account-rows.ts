@@ -1,10 +1,9 @@
 /** The rows of users, groups, roles, stored policies and access keys. Each is keyed by its name, which is ASCII. */
-import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { type ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
-import { checkVersion } from './inode-row.js';
 import { TABLES } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 /** Users and access keys of version 1 have no policies and no state. */
@@ -95,14 +94,6 @@ function getBoolean(reader: ByteReader): boolean {
   return byte === 1;
 }
 
-function decodeWithState<T>(value: Uint8Array, what: string, read: (reader: ByteReader) => T, version = VERSION_WITH_STATE): T {
-  const reader = new ByteReader(value);
-  checkVersion(reader, version, what);
-  const row = read(reader);
-  reader.end();
-  return row;
-}
-
 export function encodeUser({ disabled, uid, gid, policies, groups }: UserRow): Buffer {
   writer.reset().u8(VERSION_WITH_STATE).u8(Number(disabled)).varint(uid).varint(gid);
   return putNames(policies, groups).copy();
@@ -116,10 +107,11 @@ export function decodeUser({ key, value }: Row): UserRow {
       const policies = [getBoolean(reader) ? 'admin' : 'own-buckets'];
       return { name, disabled: false, uid: reader.varint(), gid: reader.varint(), policies, groups: [] };
     });
-  return decodeWithState(value, 'user', (reader) => {
+  const read = (reader: ByteReader): UserRow => {
     const head = { name, disabled: getBoolean(reader), uid: reader.varint(), gid: reader.varint() };
     return { ...head, policies: getNames(reader), groups: getNames(reader) };
-  });
+  };
+  return decodeRow(value, 'user', read, VERSION_WITH_STATE);
 }
 
 export const encodeDeletedUser = (): Buffer => writer.reset().u8(VERSION).copy();
@@ -190,5 +182,5 @@ export function decodeAccessKey({ key, value }: Row): AccessKeyRow {
     const row = { ...head, expiresSeconds: expiry === 0 ? undefined : expiry - 1, tokenSecret: reader.text() };
     return hasPolicy ? { ...row, policy: reader.text() } : row;
   };
-  return decodeWithState(value, 'access key', read, hasPolicy ? VERSION_WITH_POLICY : VERSION_WITH_STATE);
+  return decodeRow(value, 'access key', read, hasPolicy ? VERSION_WITH_POLICY : VERSION_WITH_STATE);
 }

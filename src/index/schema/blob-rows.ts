@@ -3,12 +3,14 @@
  * in the references table if it has more than one reference. When the last reference is dropped, the location moves to the free table.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { decodeBytes } from './dirent-row.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, blobKey, freeKey } from './tables.js';
 import { isBorrowed, type BlobId } from '../../base/data/ids.js';
 import type { Loan } from '../../base/data/location.js';
 import type { Range } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import { keyOf, parseKey } from '../kv/keys.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -23,9 +25,7 @@ export function encodeLocationRow(location: Uint8Array): Buffer {
  * @throws DecodeError
  */
 export function decodeLocationRow(value: Uint8Array): Buffer {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'location');
-  return reader.bytes(reader.remaining);
+  return decodeBytes(value, 'location');
 }
 
 export function encodeReferences(count: number): Buffer {
@@ -34,10 +34,7 @@ export function encodeReferences(count: number): Buffer {
 
 /** @throws DecodeError */
 export function decodeReferences(value: Uint8Array): number {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'references');
-  const count = reader.varint();
-  reader.end();
+  const count = decodeRow(value, 'references', (reader) => reader.varint());
   if (count < 2) throw new DecodeError(`reference count ${count} has a row`);
   return count;
 }
@@ -59,11 +56,7 @@ export function encodeEndangered(missing: readonly number[]): Buffer {
 
 /** @throws DecodeError */
 export function decodeEndangered(value: Uint8Array): number[] {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'endangered');
-  const missing = [...reader.bytes(reader.varint())];
-  reader.end();
-  return missing;
+  return decodeRow(value, 'endangered', (reader) => [...reader.bytes(reader.varint())]);
 }
 
 /**
@@ -90,10 +83,7 @@ export const loanFenceKey = (borrower: number): Buffer => lentKey(0, borrower);
 
 /** Returns the two numbers in a key of any of the three tables of loans. @throws DecodeError */
 export function parseLoanKey(key: Uint8Array): [number, number] {
-  const reader = new KeyReader(key);
-  const parsed: [number, number] = [reader.number(), reader.number()];
-  reader.end();
-  return parsed;
+  return parseKey(key, (reader) => [reader.number(), reader.number()]);
 }
 
 /** Returns the key of the row that a blob, own or borrowed, has while something refers to it. */

@@ -1,11 +1,10 @@
 /** The rows of S3 buckets. Each is keyed by its name, which is ASCII. */
-import * as v from 'valibot';
 import { layoutSchema, type Layout } from '../../base/data/bucket-layout.js';
-import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { type ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import type { Range, Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { checkVersion } from './inode-row.js';
 import { parseNumberKey, TABLES } from './tables.js';
+import { decodeRow, readJson } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -36,15 +35,6 @@ export interface BucketRow {
 }
 
 export const bucketKey = (name: string): Buffer => keyOf(TABLES.bucket).restText(name).end();
-
-/** Decodes a value that begins with the version. @throws DecodeError */
-export function decodeRow<T>(value: Uint8Array, what: string, read: (reader: ByteReader) => T): T {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, what);
-  const row = read(reader);
-  reader.end();
-  return row;
-}
 
 export function putMap(to: ByteWriter, map: ReadonlyMap<string, string>): ByteWriter {
   to.varint(map.size);
@@ -130,17 +120,12 @@ export function encodeLayoutRow({ partition, arrivedAt, layout, recovery }: Layo
 /** @throws DecodeError */
 export function decodeLayoutRow({ key, value }: Row): LayoutRow {
   return decodeRow(value, 'layout', (reader) => {
-    const [partition, arrivedAt, parsed] = [
-      reader.varint(),
-      reader.varint(),
-      v.safeParse(v.pipe(v.string(), v.parseJson(), layoutSchema), reader.text()),
-    ];
-    if (!parsed.success) throw new DecodeError('the layout row is not valid');
+    const [partition, arrivedAt, layout] = [reader.varint(), reader.varint(), readJson(reader, 'layout', layoutSchema)];
     return {
       directory: parseNumberKey(key),
       partition,
       arrivedAt,
-      layout: parsed.output,
+      layout,
       recovery: reader.remaining > 0 ? reader.varint() : 0,
     };
   });

@@ -4,9 +4,9 @@ import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 import type { Row } from '../api/index-store.js';
 import { keyOf, KeyReader } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
 import { changedInode, INODE_CLASS_MASK, INODE_CLASS_SHIFT, type InodeRow } from './inode-row.js';
 import { parseNumberKey, TABLES } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const CLASS_NUMBER_MAX = INODE_CLASS_MASK >>> INODE_CLASS_SHIFT;

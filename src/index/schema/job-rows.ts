@@ -4,7 +4,7 @@
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { Range } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import { keyOf, parseKey } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, tableRange } from './tables.js';
 
@@ -14,12 +14,8 @@ const writer = new ByteWriter(512);
 /** Returns the key of a run. The current run is number 0, and finished runs are numbered from 1. */
 export const jobKey = (kind: string, run = 0): Buffer => keyOf(TABLES.job).text(kind).number(run).end();
 export const jobRange = (limit: number): Range => tableRange(TABLES.job, limit);
-export const parseJobKey = (key: Uint8Array): { kind: string; run: number } => {
-  const reader = new KeyReader(key);
-  const parsed = { kind: reader.text(), run: reader.number() };
-  reader.end();
-  return parsed;
-};
+export const parseJobKey = (key: Uint8Array): { kind: string; run: number } =>
+  parseKey(key, (reader) => ({ kind: reader.text(), run: reader.number() }));
 
 /** The current run of a job. */
 export interface JobRow {

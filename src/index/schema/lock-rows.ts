@@ -3,7 +3,7 @@
  * tells whether a tree of any size may be renamed.
  */
 import type { Range } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import { keyOf, parseKey } from '../kv/keys.js';
 import { TABLES } from './tables.js';
 
 /** The end of a legal hold and of the attributes `i` and `a`. */
@@ -25,8 +25,5 @@ export const lockedEntryKey = ({ directory, untilMs, ino }: LockedEntry): Buffer
 export const lastLockedEntryRange = (directory: number): Range => keyOf(TABLES.lockedEntry).number(directory).range(1, true);
 
 export function parseLockedEntryKey(key: Uint8Array): LockedEntry {
-  const reader = new KeyReader(key);
-  const parsed = { directory: reader.number(), untilMs: reader.number(), ino: reader.number() };
-  reader.end();
-  return parsed;
+  return parseKey(key, (reader) => ({ directory: reader.number(), untilMs: reader.number(), ino: reader.number() }));
 }

@@ -1,14 +1,12 @@
 /** The rows of mirrors, which are directories that hold a copy of another tree. README.md has the layout. */
 import type { Buffer } from 'node:buffer';
 import * as v from 'valibot';
-import { ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { flag, type Infer, integer, text, uuid } from '../../base/data/schemas.js';
 import type { Range, Row } from '../api/index-store.js';
 import { keyOf, KeyReader } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
 import { parseNumberKey, TABLES } from './tables.js';
+import { decodeJson, encodeJson } from './values.js';
 
-const VERSION = 1;
 const whole = integer(0);
 const words = v.pipe(text, v.maxLength(8192));
 
@@ -89,17 +87,6 @@ export interface ReceivedRow {
 }
 
 const receivedSchema = v.object({ ...treeStateSchema.entries, definitions: v.optional(text) });
-
-const encodeJson = (value: object): Buffer => new ByteWriter(512).u8(VERSION).text(JSON.stringify(value)).view();
-
-function decodeJson<Schema extends v.GenericSchema>(value: Uint8Array, what: string, schema: Schema): v.InferOutput<Schema> {
-  const parsed = v.safeParse(
-    v.pipe(text, v.parseJson(), schema),
-    decodeRow(value, what, (reader) => reader.text()),
-  );
-  if (!parsed.success) throw new DecodeError(`invalid ${what} row`);
-  return parsed.output;
-}
 
 export const mirrorKey = (directory: number): Buffer => keyOf(TABLES.replica).number(directory).end();
 export const encodeMirror = ({ holds, adopted, receipt }: MirrorRow): Buffer => encodeJson({ holds, adopted, receipt });

@@ -3,8 +3,9 @@ import type { Time } from '../../base/async/clock.js';
 import { type ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import type { Range, Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { decodeRow, getMap, putMap } from './bucket-rows.js';
+import { getMap, putMap } from './bucket-rows.js';
 import { TABLES } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);

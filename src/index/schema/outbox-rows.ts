@@ -1,28 +1,14 @@
 /** The rows of the outbox: targets, their queues, the state of replicated versions, and the changes whose events are still to come. */
 import * as v from 'valibot';
-import { ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { ByteWriter } from '../../base/data/bytes.js';
 import { count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 import type { Range, Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
 import { TABLES } from './tables.js';
+import { decodeJson, decodeRow, encodeJson } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(512);
-
-function encodeJson(value: unknown): Buffer {
-  return writer.reset().u8(VERSION).text(JSON.stringify(value)).copy();
-}
-
-function decodeJson<Schema extends v.GenericSchema>(schema: Schema, value: Uint8Array, what: string): v.InferOutput<Schema> {
-  const json = v.safeParse(
-    v.pipe(text, v.parseJson()),
-    decodeRow(value, what, (reader) => reader.text()),
-  );
-  const parsed = v.safeParse(schema, json.output);
-  if (!json.success || !parsed.success) throw new DecodeError(`the ${what} row is not valid`);
-  return parsed.output;
-}
 
 export const TARGET_KINDS = ['webhook', 'nats', 's3'] as const;
 
@@ -54,7 +40,7 @@ export type TargetRow = Pick<Infer<typeof targetSchema>, keyof typeof targetSche
 
 export const targetKey = (name: string): Buffer => keyOf(TABLES.target).restText(name).end();
 export const encodeTarget = (row: TargetRow): Buffer => encodeJson(row);
-export const decodeTarget = ({ value }: Row): TargetRow => decodeJson(targetSchema, value, 'target');
+export const decodeTarget = ({ value }: Row): TargetRow => decodeJson(value, 'target', targetSchema);
 
 /** One change of a key. */
 export interface EventRow {
@@ -144,7 +130,7 @@ export function parseReplicationKey(key: Uint8Array): { key: string; version: nu
 }
 
 export const encodeReplication = (row: ReplicationRow): Buffer => encodeJson(row);
-export const decodeReplication = ({ value }: Pick<Row, 'value'>): ReplicationRow => decodeJson(replicationSchema, value, 'replication');
+export const decodeReplication = ({ value }: Pick<Row, 'value'>): ReplicationRow => decodeJson(value, 'replication', replicationSchema);
 
 /** The row of a file that has changed since its last event. Its value is 0. */
 export const unannouncedKey = (ino: number): Buffer => keyOf(TABLES.unannounced).number(ino).end();
@@ -167,4 +153,4 @@ export type EventWalkRow = Infer<typeof walkSchema>;
 
 export const eventWalkKey = (serial: number): Buffer => keyOf(TABLES.eventWalk).number(serial).end();
 export const encodeEventWalk = (row: EventWalkRow): Buffer => encodeJson(row);
-export const decodeEventWalk = ({ value }: Row): EventWalkRow => decodeJson(walkSchema, value, 'event walk');
+export const decodeEventWalk = ({ value }: Row): EventWalkRow => decodeJson(value, 'event walk', walkSchema);

@@ -1,13 +1,13 @@
 /** Rows about the pool itself: its settings, and the disks that are recorded as offline. */
 import * as v from 'valibot';
 import { integer, type Infer } from '../../base/data/schemas.js';
-import { ByteReader, ByteWriter, attempt } from '../../base/data/bytes.js';
+import { ByteWriter, attempt } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { OPTIONAL_FEATURES, type OptionalFeature } from '../../disk/identity/features.js';
 import type { Range, Row, IndexStore } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { checkVersion } from './inode-row.js';
 import { TABLES, parseNumberKey, tableRange } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(64);
@@ -25,11 +25,7 @@ export function encodeSetting(value: string): Buffer {
 
 /** @throws DecodeError */
 export function decodeSetting(value: Uint8Array): string {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'setting');
-  const text = reader.text();
-  reader.end();
-  return text;
+  return decodeRow(value, 'setting', (reader) => reader.text());
 }
 
 /** Counts the changes of the operator's settings, so that the newer of two copies can be recognised. */
@@ -180,9 +176,5 @@ export function encodeDiskOut(row: DiskOutRow): Buffer {
 
 /** @throws DecodeError */
 export function decodeDiskOut(value: Uint8Array): DiskOutRow {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'offline disk');
-  const row = { epoch: reader.varint(), seconds: reader.varint() };
-  reader.end();
-  return row;
+  return decodeRow(value, 'offline disk', (reader) => ({ epoch: reader.varint(), seconds: reader.varint() }));
 }

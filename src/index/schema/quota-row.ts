@@ -5,9 +5,9 @@
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 /** The longest names are those of users who sign in through a provider. */

@@ -7,9 +7,9 @@ import type { Time } from '../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { Range, Row } from '../api/index-store.js';
 import { keyOf, KeyReader } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const SCHEDULED = 1;

@@ -1,12 +1,12 @@
 /** The rows of single sign-on: OpenID Connect providers, and the trust policies of roles. Each is keyed by its name. */
 import * as v from 'valibot';
-import { ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import { ByteWriter } from '../../base/data/bytes.js';
 import { count, flag, text, texts, type Infer } from '../../base/data/schemas.js';
 import type { Row } from '../api/index-store.js';
 import { keyOf } from '../kv/keys.js';
 import { parseAccountKey } from './account-rows.js';
-import { decodeRow } from './bucket-rows.js';
 import { TABLES } from './tables.js';
+import { decodeRow, readJson } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);
@@ -57,9 +57,8 @@ export function encodeProvider({ settings, sealed }: ProviderRow): Buffer {
 /** @throws DecodeError */
 export function decodeProvider({ key, value }: Row): ProviderRow {
   return decodeRow(value, 'provider', (reader) => {
-    const parsed = v.safeParse(v.pipe(text, v.parseJson(), settingsSchema), reader.text());
-    if (!parsed.success) throw new DecodeError('the settings of a provider cannot be read');
-    return { name: parseAccountKey(key), settings: parsed.output, sealed: { clientSecret: reader.text(), tokenSecret: reader.text() } };
+    const settings = readJson(reader, 'provider', settingsSchema);
+    return { name: parseAccountKey(key), settings, sealed: { clientSecret: reader.text(), tokenSecret: reader.text() } };
   });
 }
 

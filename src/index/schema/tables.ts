@@ -4,7 +4,7 @@
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Range } from '../api/index-store.js';
-import { KeyReader, keyOf } from '../kv/keys.js';
+import { KeyReader, keyOf, parseKey } from '../kv/keys.js';
 import { XATTR_PAGE_ROWS } from '../limits.js';
 
 const tag = (letter: string): number => letter.charCodeAt(0);
@@ -124,54 +124,33 @@ export const blobKey = (blob: BlobId): Buffer => keyOf(TABLES.blob).number(blob)
 export const referencesKey = (blob: BlobId): Buffer => keyOf(TABLES.references).number(blob).end();
 export const endangeredKey = (blob: BlobId): Buffer => keyOf(TABLES.endangered).number(blob).end();
 /** Returns the blob id in a key of the blob, references or endangered table. */
-export function parseBlobKey(key: Uint8Array): BlobId {
-  const reader = new KeyReader(key);
-  const blob = reader.number();
-  reader.end();
-  return blob;
-}
+export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
 
 /** `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a rebuild replaced. */
 export const freeKey = (blob: BlobId, serial: number): Buffer => keyOf(TABLES.free).number(blob).number(serial).end();
 export const freeRangeOfBlob = (blob: BlobId, limit: number, reverse = false): Range =>
   keyOf(TABLES.free).number(blob).range(limit, reverse);
-export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } => {
-  const reader = new KeyReader(key);
-  const parsed = { blob: reader.number(), serial: reader.number() };
-  reader.end();
-  return parsed;
-};
+export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } =>
+  parseKey(key, (reader) => ({ blob: reader.number(), serial: reader.number() }));
 
 export const writeBackKey = (writeBackId: number): Buffer => keyOf(TABLES.writeBack).number(writeBackId).end();
 export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer => keyOf(TABLES.stagedBlob).number(writeBackId).number(blob).end();
 export const stagedBlobRange = (writeBackId: number, limit: number): Range => keyOf(TABLES.stagedBlob).number(writeBackId).range(limit);
-export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } => {
-  const reader = new KeyReader(key);
-  const parsed = { writeBackId: reader.number(), blob: reader.number() };
-  reader.end();
-  return parsed;
-};
+export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } =>
+  parseKey(key, (reader) => ({ writeBackId: reader.number(), blob: reader.number() }));
 
 export const orphanKey = (ino: number): Buffer => keyOf(TABLES.orphan).number(ino).end();
 export const packableKey = (ino: number): Buffer => keyOf(TABLES.packable).number(ino).end();
 export const garbageKey = (ino: number, generation: number): Buffer => keyOf(TABLES.garbage).number(ino).number(generation).end();
-export const parseGarbageKey = (key: Uint8Array): { ino: number; generation: number } => {
-  const reader = new KeyReader(key);
-  const parsed = { ino: reader.number(), generation: reader.number() };
-  reader.end();
-  return parsed;
-};
+export const parseGarbageKey = (key: Uint8Array): { ino: number; generation: number } =>
+  parseKey(key, (reader) => ({ ino: reader.number(), generation: reader.number() }));
 
 export const quotaKey = (quota: number): Buffer => keyOf(TABLES.quota).number(quota).end();
 /** A directory whose entries are still to be counted in a quota. */
 export const quotaWalkKey = (quota: number, ino: number): Buffer => keyOf(TABLES.quotaWalk).number(quota).number(ino).end();
 export const quotaWalkRange = (quota: number, limit: number): Range => keyOf(TABLES.quotaWalk).number(quota).range(limit);
-export const parseQuotaWalkKey = (key: Uint8Array): { quota: number; ino: number } => {
-  const reader = new KeyReader(key);
-  const parsed = { quota: reader.number(), ino: reader.number() };
-  reader.end();
-  return parsed;
-};
+export const parseQuotaWalkKey = (key: Uint8Array): { quota: number; ino: number } =>
+  parseKey(key, (reader) => ({ quota: reader.number(), ino: reader.number() }));
 
 /** Returns the only number in a key of the inode, symlink, write-back, orphan, packable or quota table. */
 export function parseNumberKey(key: Uint8Array): number {

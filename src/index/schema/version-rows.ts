@@ -4,8 +4,8 @@ import { ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { KEY_BYTES_MAX } from '../../base/limits.js';
 import type { Range, Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
-import { decodeRow } from './bucket-rows.js';
 import { parseNumberKey, TABLES } from './tables.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(256);

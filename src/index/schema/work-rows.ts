@@ -2,8 +2,8 @@
  * Rows of work in progress, which the next daemon finishes after a crash: write-backs and their staged blobs, unlinked open files, content
  * to be dropped, and files to be packed. The pool's counters are here too.
  */
-import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
-import { checkVersion } from './inode-row.js';
+import { ByteWriter } from '../../base/data/bytes.js';
+import { decodeRow } from './values.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(64);
@@ -21,11 +21,7 @@ export function encodeWriteBack(row: WriteBackRow): Buffer {
 
 /** @throws DecodeError */
 export function decodeWriteBack(value: Uint8Array): WriteBackRow {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'write-back');
-  const row = { session: reader.varint(), ino: reader.varint() };
-  reader.end();
-  return row;
+  return decodeRow(value, 'write-back', (reader) => ({ session: reader.varint(), ino: reader.varint() }));
 }
 
 /** Encodes a single number: an orphan's session, a garbage row's offset, or 0 for staged blobs and packable files. */
@@ -35,11 +31,7 @@ export function encodeNumber(value: number): Buffer {
 
 /** @throws DecodeError */
 export function decodeNumber(value: Uint8Array): number {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'number');
-  const number = reader.varint();
-  reader.end();
-  return number;
+  return decodeRow(value, 'number', (reader) => reader.varint());
 }
 
 /** The pool's counters. They are exact in every committed state. */
@@ -58,9 +50,5 @@ export function encodeCounters(counters: Counters): Buffer {
 
 /** @throws DecodeError */
 export function decodeCounters(value: Uint8Array): Counters {
-  const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'counters');
-  const counters = { inodes: reader.varint(), usedBytes: reader.varint(), nextIno: reader.varint() };
-  reader.end();
-  return counters;
+  return decodeRow(value, 'counters', (reader) => ({ inodes: reader.varint(), usedBytes: reader.varint(), nextIno: reader.varint() }));
 }
