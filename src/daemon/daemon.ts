@@ -11,6 +11,7 @@
  * the control socket, and closes when that command has ended and no other is connected.
  */
 import { rm } from 'node:fs/promises';
+import { Deferred } from '../base/async/waiting.js';
 import { ControlAudit } from '../admin/api/control-audit.js';
 import type { Service } from '../admin/api/host.js';
 import type { Call } from '../admin/api/operation.js';
@@ -53,10 +54,12 @@ import { S3Service } from './s3-service.js';
 import { createSchedules, type Schedules } from './schedules.js';
 
 export class Daemon {
+  readonly #closingBegun = new Deferred();
+  readonly #stopped = new Deferred();
   /** Resolves when the daemon has stopped serving and the pool begins to close. */
-  readonly closing: Promise<void>;
+  readonly closing = this.#closingBegun.promise;
   /** Resolves when the daemon has stopped. Rejects if committed changes could not be made durable. */
-  readonly stopped: Promise<void>;
+  readonly stopped = this.#stopped.promise;
   readonly #options: DaemonOptions;
   readonly #session: MountSession;
   #pool: Pool | undefined;
@@ -75,18 +78,10 @@ export class Daemon {
   /** The mount is being suspended for the next daemon, or has been. */
   #suspended = false;
   #handedOver: HandedOver | undefined;
-  #closingResolve: () => void = () => undefined;
-  #stoppedResolve: (closing: Promise<void>) => void = () => undefined;
 
   constructor(options: DaemonOptions) {
     this.#options = options;
     this.#session = new MountSession(options);
-    this.closing = new Promise((resolve) => {
-      this.#closingResolve = resolve;
-    });
-    this.stopped = new Promise((resolve) => {
-      this.#stoppedResolve = resolve;
-    });
   }
 
   /**
@@ -388,8 +383,8 @@ export class Daemon {
   /** Closes the pool and the socket. Later calls return the same promise. */
   #close(): Promise<void> {
     this.#closing ??= this.#closeAll();
-    this.#closingResolve();
-    this.#stoppedResolve(this.#closing);
+    this.#closingBegun.resolve();
+    this.#stopped.resolve(this.#closing);
     return this.#closing;
   }
 

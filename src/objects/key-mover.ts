@@ -3,6 +3,7 @@
  * program that copies a bucket through the mount may create the entries in any order. Each move is one transaction, and a key works in
  * either place. The removals are noted only in memory, so all escaped keys are tried after a start.
  */
+import { within } from '../base/async/waiting.js';
 import type { Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, type ErrnoName } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
@@ -61,10 +62,7 @@ export class KeyMover {
     if (this.#freed.size === 0 && !this.#triesAll) return;
     if (!(await this.#hasEscapedKeys(bucket))) return;
     this.#task.run();
-    await new Promise<void>((resolve) => {
-      const cancel = this.#options.clock.after(KEY_MOVE_DELAY_MS, resolve);
-      void this.#task.settled().catch(ignoreFailure).finally(cancel).then(resolve);
-    });
+    await within(this.#options.clock, KEY_MOVE_DELAY_MS, this.#task.settled().catch(ignoreFailure));
   }
 
   #step(): Promise<void> {

@@ -2,9 +2,10 @@
  * Runs the transactions that do not come from the mount. Each is durable, and known to the mount (I11), before the caller gets its result.
  * A change that the kernel could not be told about is refused here, so no caller needs a guard of its own.
  */
+import { allEnded } from '../base/async/in-parallel.js';
 import type { Time } from '../base/async/clock.js';
 import { spanOfKey, type KeySpan } from '../base/data/bucket-layout.js';
-import { allSettled, asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { OptionalFeature } from '../disk/identity/features.js';
 import { encodeSetting, featureKey } from '../index/schema/pool-rows.js';
 import type { Activity } from '../namespace/api/activity.js';
@@ -144,8 +145,7 @@ export class ObjectChanges implements ObjectChangeFeed {
 
   /** Waits until all commits so far are durable, and known to the mount. */
   async settled(): Promise<void> {
-    for (const result of await allSettled([this.#options.metadataStore.index.durable(), ...this.#notifying]))
-      if (result.status === 'rejected') throw result.reason;
+    await allEnded([this.#options.metadataStore.index.durable(), ...this.#notifying]);
   }
 
   /** Throws a refusal once the state that it rests on is durable, as when a key exists already. */

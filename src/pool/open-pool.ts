@@ -51,7 +51,7 @@ import { Services } from './jobs/services.js';
 import { BackupJobs } from './jobs/index-backup-job.js';
 import type { RecoveredState } from '../process/takeover.js';
 import { effectiveSettings, LiveSettings, type Settings, type StoredSettings, type CachePlan } from '../config/settings.js';
-import { closeAll, Pool, type Closing } from './pool.js';
+import { closeAll, poolOf, type Closing, type Pool } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
 
@@ -218,7 +218,7 @@ class PoolOpener {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages, keySlots, sealing }, this.#closing);
+    wiring.pool = poolOf({ ...parts, settingsStore, traffic, outages, keySlots, sealing }, this.#closing);
     return wiring.pool;
   }
 

@@ -28,7 +28,7 @@ const SYNC_BLOCKED =
 /** Closes one part of a pool. */
 export type Closing = () => Promise<void> | void;
 
-export class Pool {
+export interface Pool {
   readonly diskSet: DiskSet;
   readonly traffic: TrafficMeter;
   /** Undefined in simulation. */
@@ -54,52 +54,34 @@ export class Pool {
   readonly settingsStore: PoolSettings;
   /** Set if a row that every change depends on is damaged. The pool is then read-only until a check repairs the row. */
   readonly damage: string | undefined;
-  readonly #closing: readonly Closing[];
-
-  constructor(parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' | 'readOnlyReason'>, closing: readonly Closing[]) {
-    this.diskSet = parts.diskSet;
-    this.traffic = parts.traffic;
-    this.outages = parts.outages;
-    this.keySlots = parts.keySlots;
-    this.sealing = parts.sealing;
-    this.secrets = parts.sealing ?? UNSEALED;
-    this.log = parts.log;
-    this.index = parts.index;
-    this.storage = parts.storage;
-    this.namespace = parts.namespace;
-    this.jobs = parts.jobs;
-    this.contents = parts.contents;
-    this.check = parts.check;
-    this.services = parts.services;
-    this.members = parts.members;
-    this.settings = parts.settings;
-    this.settingsStore = parts.settingsStore;
-    this.damage = parts.damage;
-    this.#closing = closing;
-  }
-
   /** Why the pool is read-only, apart from a read-only mount that the operator asked for. */
-  get readOnlyReason(): string | undefined {
-    if (!this.log.writable) return this.log.readOnlyReason ?? 'there is no majority of voters';
-    return this.storage.syncBlocked ? SYNC_BLOCKED : this.damage;
-  }
-
+  readonly readOnlyReason: string | undefined;
   /** Stores changed settings in the index, and applies those that can change now. Returns those that wait for the next mount. */
-  async changeSettings(changed: StoredSettings): Promise<SettingKey[]> {
-    await this.settingsStore.change(changed);
-    const { effective } = this.settingsStore;
-    const differing = settingKeys.filter(({ field }) => changed[field] !== undefined && effective[field] !== this.settings[field]);
-    for (const { field } of differing.filter(({ live }) => live)) this.settings = { ...this.settings, [field]: effective[field] };
-    return differing.filter(({ live }) => !live);
-  }
-
+  changeSettings(changed: StoredSettings): Promise<SettingKey[]>;
   /**
    * Makes everything durable and releases the disks.
    * @throws OperatingError if committed changes could not be made durable
    */
-  async close(): Promise<void> {
-    await closeAll(this.#closing);
-  }
+  close(): Promise<void>;
+}
+
+export function poolOf(parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' | 'readOnlyReason'>, closing: readonly Closing[]): Pool {
+  return {
+    ...parts,
+    secrets: parts.sealing ?? UNSEALED,
+    get readOnlyReason() {
+      if (!parts.log.writable) return parts.log.readOnlyReason ?? 'there is no majority of voters';
+      return parts.storage.syncBlocked ? SYNC_BLOCKED : parts.damage;
+    },
+    async changeSettings(changed: StoredSettings): Promise<SettingKey[]> {
+      await this.settingsStore.change(changed);
+      const { effective } = this.settingsStore;
+      const differing = settingKeys.filter(({ field }) => changed[field] !== undefined && effective[field] !== this.settings[field]);
+      for (const { field } of differing.filter(({ live }) => live)) this.settings = { ...this.settings, [field]: effective[field] };
+      return differing.filter(({ live }) => !live);
+    },
+    close: () => closeAll(closing),
+  };
 }
 
 /** Closes all parts in reverse order of opening, even if some fail, and then throws the first error. */

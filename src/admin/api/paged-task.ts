@@ -2,6 +2,7 @@
  * Long work whose results a command fetches page by page. The work waits while a page is ready, so neither side holds more than that, and a
  * slow reader slows the work down.
  */
+import { Condition, Deferred } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
@@ -23,24 +24,21 @@ export class PagedTask<Item, State> {
   state: State;
   /** Resolves when the work has ended, whatever its outcome. */
   readonly ended: Promise<void>;
+  readonly #cancelled = new Deferred();
   /** Resolves when the task is cancelled. */
-  readonly cancelled: Promise<void>;
+  readonly cancelled = this.#cancelled.promise;
   readonly #clock: Pick<Clock, 'after'>;
   readonly #items: { readonly item: Item; readonly length: number }[] = [];
   #length = 0;
   #hasEnded = false;
   #failure: OperatingError | undefined;
   #cancellation: OperatingError | undefined;
-  #onCancel: () => void = () => undefined;
   #wakeReader: () => void = () => undefined;
-  #wakeWork: () => void = () => undefined;
+  readonly #room = new Condition();
 
   constructor(clock: Pick<Clock, 'after'>, state: State, work: (task: PagedTask<Item, State>) => Promise<void>) {
     this.#clock = clock;
     this.state = state;
-    this.cancelled = new Promise((resolve) => {
-      this.#onCancel = resolve;
-    });
     this.ended = this.#run(work);
   }
 
@@ -64,18 +62,15 @@ export class PagedTask<Item, State> {
 
   /** Makes the work wait while a full page has not been fetched. @throws the reason if the task is cancelled */
   async pace(): Promise<void> {
-    while (this.#length >= PAGE_LENGTH && this.#cancellation === undefined)
-      await new Promise<void>((resolve) => {
-        this.#wakeWork = resolve;
-      });
+    while (this.#length >= PAGE_LENGTH && this.#cancellation === undefined) await this.#room.wait();
     if (this.#cancellation !== undefined) throw this.#cancellation;
   }
 
   /** Ends the work at its next call of `pace`. */
   cancel(reason: OperatingError): void {
     this.#cancellation ??= reason;
-    this.#onCancel();
-    this.#wakeWork();
+    this.#cancelled.resolve();
+    this.#room.notify();
   }
 
   /** Calls must not overlap. @throws the error of the work, once all earlier results have been fetched */
@@ -93,7 +88,7 @@ export class PagedTask<Item, State> {
     for (; count < this.#items.length && length < PAGE_LENGTH; count++) length += this.#items[count]?.length ?? 0;
     const items = this.#items.splice(0, count).map(({ item }) => item);
     this.#length -= length;
-    this.#wakeWork();
+    this.#room.notify();
     return { items, state: this.state, done: this.#hasEnded && this.#failure === undefined && this.#items.length === 0 };
   }
 }

@@ -3,9 +3,10 @@ import { lstat, readFile } from 'node:fs/promises';
 import { createConnection, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
+import { within } from '../../base/async/waiting.js';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
-import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../../config/folders.js';
 import { ownCaller, type Caller } from '../../monitoring/audit/caller.js';
 import { fieldsOf } from '../../monitoring/audit/filter.js';
@@ -159,17 +160,8 @@ export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise
   });
 }
 
-function lives(client: ControlClient): Promise<boolean> {
-  return new Promise((resolve) => {
-    const cancel = limitWait(systemClock, SIGN_OF_LIFE_MS, () => {
-      resolve(false);
-    });
-    const answered = (outcome: unknown): void => {
-      crashOnBug(outcome);
-      cancel();
-      resolve(true);
-    };
-    // An error counts as a response. If the daemon has exited, the next request finds that out.
-    client.request({ verb: 'stop-progress' }).then(answered, answered);
-  });
+async function lives(client: ControlClient): Promise<boolean> {
+  // An error counts as a response. If the daemon has exited, the next request finds that out.
+  const answered = client.request({ verb: 'stop-progress' }).then(() => true, orElse(true));
+  return (await within(systemClock, SIGN_OF_LIFE_MS, answered, limitWait)) ?? false;
 }

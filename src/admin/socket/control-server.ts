@@ -3,11 +3,13 @@
  * validated and answered. The socket is opened after the pool's disks are locked, so an existing socket file is a dead process's and may be
  * replaced (I9).
  */
+import { once } from 'node:events';
 import { Buffer } from 'node:buffer';
 import { chmod, lstat, rm } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
+import { Condition } from '../../base/async/waiting.js';
 import { systemClock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -41,7 +43,7 @@ export class ControlServer {
   /** The requests in progress. */
   readonly #answering = new Set<Promise<void>>();
   readonly #run: (message: unknown, origin: Origin) => unknown;
-  #onIdle: (() => void)[] = [];
+  readonly #idle = new Condition();
 
   private constructor(path: string, run: (message: unknown, origin: Origin) => unknown) {
     this.#path = path;
@@ -75,10 +77,7 @@ export class ControlServer {
     const path = this.#path;
     try {
       await rm(path, { force: true });
-      await new Promise<void>((resolve, reject) => {
-        this.#server.once('error', reject);
-        this.#server.listen(path, resolve);
-      });
+      await once(this.#server.listen(path), 'listening');
       await chmod(path, 0o600);
     } catch (error) {
       throw asOperatingError(error, { path });
@@ -108,7 +107,7 @@ export class ControlServer {
     socket.on('close', () => {
       closed.abort();
       this.#connections.delete(socket);
-      if (this.#connections.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
+      if (this.#connections.size === 0) this.#idle.notify();
     });
     // The client has disconnected, so there is nothing to report.
     socket.on('error', () => socket.destroy());
@@ -151,10 +150,7 @@ export class ControlServer {
 
   /** Resolves when no connection is open. */
   idle(): Promise<void> {
-    return new Promise((resolve) => {
-      if (this.#connections.size === 0) resolve();
-      else this.#onIdle.push(resolve);
-    });
+    return this.#connections.size === 0 ? Promise.resolve() : this.#idle.wait();
   }
 
   /** Stops accepting connections and removes the socket file. Open connections are kept. */

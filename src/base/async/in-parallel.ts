@@ -25,3 +25,8 @@ export async function inParallel<Item, Result>(
   if (failures.length > 0) throw failures[0];
   return results;
 }
+
+/** @throws the first failure in the list, once all have ended */
+export async function allEnded(work: readonly Promise<unknown>[]): Promise<void> {
+  for (const result of await allSettled(work)) if (result.status === 'rejected') throw result.reason;
+}

@@ -1,14 +1,19 @@
 /** Binary search in sorted arrays. */
 
-/** Returns how many of the ascending values are at most `value`. For ranges, an odd number means that one of them contains it. */
-export function rank<T extends number | string>(sorted: readonly T[], value: T): number {
-  let [low, high] = [0, sorted.length];
+/** Returns the first index for which `isBefore` is false, or `length`. It must be false for all later indexes too. */
+export function partitionPoint(length: number, isBefore: (at: number) => boolean): number {
+  let [low, high] = [0, length];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if ((sorted[middle] as T) <= value) low = middle + 1;
+    if (isBefore(middle)) low = middle + 1;
     else high = middle;
   }
   return low;
+}
+
+/** Returns how many of the ascending values are at most `value`. For ranges, an odd number means that one of them contains it. */
+export function rank<T extends number | string>(sorted: readonly T[], value: T): number {
+  return partitionPoint(sorted.length, (at) => (sorted[at] as T) <= value);
 }
 
 /** Returns how many of the keys are below `key`. */

@@ -7,6 +7,7 @@
  * entries. It resumes if the leadership outlasts the outage. An etcd that has used up its quota is treated alike, and is asked less often.
  */
 import { Buffer } from 'node:buffer';
+import { within } from '../../base/async/waiting.js';
 import { assert, must } from '../../base/assert.js';
 import { limitWait, type Cancel } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -242,10 +243,7 @@ export class Appender {
     const cancel = limitWait(clock, timeoutFactor * OUTAGE_MS, () => this.#suspend(cause));
     try {
       for (let waitMs: number = RESEND_MS.first; this.#ended === undefined && !(this.#closing && this.#outage !== undefined);) {
-        const outcome = await new Promise<number | OperatingError | undefined>((resolve) => {
-          const stop = clock.after(timeoutFactor * waitMs, () => resolve(undefined));
-          void attempt().catch(asOperatingError).then(resolve).finally(stop);
-        });
+        const outcome = await within(clock, timeoutFactor * waitMs, attempt().catch(asOperatingError));
         if (typeof outcome === 'number') return outcome;
         waitMs = Math.min(RESEND_MS.max, 2 * waitMs);
         if (outcome === undefined) continue;

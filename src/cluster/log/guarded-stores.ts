@@ -1,4 +1,5 @@
 /** Wraps the clients of a partition's stores, so that a replaced leader stops changing them (I9) and a dead store delays no failover. */
+import { Deferred } from '../../base/async/waiting.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { ObjectClient } from '../../disk/object/object-client.js';
@@ -51,8 +52,7 @@ export function fencedStores(connect: ConnectStore, leadership: Leadership, cloc
 export function responsiveStores(connect: ConnectStore, addresses: readonly string[], spare: number, clock: Clock): ConnectStore {
   const silent = new Map(addresses.map((disk) => [disk, new OperatingError('ETIMEDOUT', 'the store does not answer', { disk })]));
   const asking = new Map<string, Promise<void>>();
-  let endGrace = (): void => undefined;
-  const grace = new Promise<void>((resolve) => (endGrace = resolve));
+  const { promise: grace, resolve: endGrace } = new Deferred();
   const ask = (address: string): Promise<void> => {
     const asked = withStore(connect, address, (client) => client.list({ prefix: 'checkpoints/', limit: 1 }))
       .then(
@@ -66,7 +66,7 @@ export function responsiveStores(connect: ConnectStore, addresses: readonly stri
     asking.set(address, asked);
     return asked;
   };
-  void Promise.all(addresses.map(ask)).then(endGrace);
+  void Promise.all(addresses.map(ask)).then(() => endGrace());
   const admit = async (address: string): Promise<void> => {
     await Promise.race([asking.get(address) ?? ask(address), grace]);
     const failure = silent.get(address);

@@ -7,6 +7,7 @@
  * mark of that epoch, and loses none before it has a mark of the entries that dropped it. Otherwise its mark follows within a second.
  */
 import { Buffer } from 'node:buffer';
+import { within } from '../../base/async/waiting.js';
 import { must } from '../../base/assert.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
@@ -111,9 +112,7 @@ export class HighWaterMarks {
   /** Writes the last marks, unless the stores take long. */
   async close(): Promise<void> {
     this.#stopMarking?.();
-    await new Promise<void>((resolve) => {
-      void this.#markAll().finally(this.#options.clock.after(MARK_CLOSE_MS, resolve)).then(resolve);
-    });
+    await within(this.#options.clock, MARK_CLOSE_MS, this.#markAll());
     this.#closed = true;
     for (const store of this.#stores.values()) disconnect(store);
   }

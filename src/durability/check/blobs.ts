@@ -3,6 +3,7 @@
  * recorded, and no space is both free and in use. References are counted for a bounded run of blobs at a time, with one pass over all
  * extents for each run.
  */
+import { partitionPoint } from '../../base/data/sorted.js';
 import { attempt } from '../../base/data/bytes.js';
 import { type BlobId, isBorrowed } from '../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
@@ -74,15 +75,8 @@ class Run {
 
   /** Returns -1 if the blob has no row. */
   indexOf(blob: BlobId): number {
-    let [low, high] = [0, this.size - 1];
-    while (low <= high) {
-      const middle = (low + high) >>> 1;
-      const id = this.ids[middle] ?? 0;
-      if (id === blob) return middle;
-      if (id < blob) low = middle + 1;
-      else high = middle - 1;
-    }
-    return -1;
+    const index = partitionPoint(this.size, (at) => (this.ids[at] ?? 0) < blob);
+    return index < this.size && this.ids[index] === blob ? index : -1;
   }
 }
 

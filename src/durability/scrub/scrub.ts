@@ -17,7 +17,8 @@
  * unreadable disk is skipped and named in the result. The position and counts are saved every few seconds, so a restart repeats little. The
  * daemon's job runner runs it.
  */
-import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
+import { allEnded } from '../../base/async/in-parallel.js';
+import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
@@ -133,8 +134,7 @@ export class Scrub implements JobKind {
       for (let disk = waiting.shift(); disk !== undefined; disk = waiting.shift())
         await new DiskScrub(this.#options, context, cursor, disk, pace).run();
     };
-    const outcomes = await allSettled(Array.from({ length: SCRUB_DISKS_IN_FLIGHT_MAX }, worker));
-    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+    await allEnded(Array.from({ length: SCRUB_DISKS_IN_FLIGHT_MAX }, worker));
     await this.#awaitHeal(context);
     const parity = (cursor.parity ??= newParityCursor());
     await scrubParity(this.#options, context, parity, () => context.save(cursor));

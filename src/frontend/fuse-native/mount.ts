@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
+import { Deferred, within } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
@@ -92,8 +93,8 @@ class NativeMount implements Mount {
   readonly #entry: MountEntry | undefined;
   readonly #byHelper: boolean;
   readonly #clock: Clock;
-  #abort: () => void = () => undefined;
-  #hurry: () => void = () => undefined;
+  readonly #aborted = new Deferred();
+  readonly #hurried = new Deferred();
   #isClosed = false;
 
   constructor(request: MountRequest, made: Made) {
@@ -109,10 +110,7 @@ class NativeMount implements Mount {
       objectChanges.beforeCommit = refuseOtherChanges;
       objectChanges.isMountedExclusively = true;
     }
-    const aborted = new Promise<void>((resolve) => {
-      this.#abort = resolve;
-    });
-    this.ended = Promise.race([this.#watch(made.fd), aborted]);
+    this.ended = Promise.race([this.#watch(made.fd), this.#aborted.promise]);
     this.closed = this.ended.then(async () => {
       await this.#server.drain();
       made.end();
@@ -123,26 +121,19 @@ class NativeMount implements Mount {
 
   /** The package does not report the end of the connection, so we watch for libfuse closing its descriptor. */
   async #watch(fd: string): Promise<void> {
-    const hurried = new Promise<void>((resolve) => {
-      this.#hurry = resolve;
-    });
     let soon = false;
-    void hurried.then(() => {
+    void this.#hurried.promise.then(() => {
       soon = true;
     });
     while (await isConnection(fd)) {
       if (soon) await this.#clock.sleep(NATIVE_END_SOON_MS);
-      else
-        await new Promise<void>((resolve) => {
-          this.#clock.after(NATIVE_END_INTERVAL_MS, resolve);
-          void hurried.then(resolve);
-        });
+      else await within(this.#clock, NATIVE_END_INTERVAL_MS, this.#hurried.promise);
     }
   }
 
   async unmount(options: { readonly lazy?: boolean } = {}): Promise<void> {
     if (!this.#isClosed) await removeMount(this.#entry, options.lazy ?? false, this.#byHelper);
-    this.#hurry();
+    this.#hurried.resolve();
     await this.closed;
   }
 
@@ -153,7 +144,7 @@ class NativeMount implements Mount {
   /** The connection itself ends with the process. */
   abort(): void {
     this.#server.stop();
-    this.#abort();
+    this.#aborted.resolve();
   }
 
   /** Does nothing, because the package cannot invalidate. Writes and attributes are not cached, and pages are dropped at each open. */

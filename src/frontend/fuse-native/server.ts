@@ -4,7 +4,8 @@
  *
  *   serving --stop()--> refusing --nothing in flight, handles released--> drained
  */
-import { isBug } from '../../base/bugs.js';
+import { failureLog, type FailureLog } from '../fuse/session/failure-log.js';
+import { Condition, Deferred } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
@@ -54,8 +55,6 @@ const OPCODES: Readonly<Record<Operation, number>> = {
 };
 
 const ENOTCONN = errnoNumber('ENOTCONN');
-/** The least time between log lines about unexpected failures. */
-const LOG_INTERVAL_MS = 1000;
 
 /** The arguments of a signal function after the record: the result, then any values. */
 type Values = readonly [result: number, ...values: unknown[]];
@@ -70,30 +69,27 @@ interface Call<T> {
 const done = (): Values => [0];
 
 export class Server {
+  readonly #connected = new Deferred();
   /** Resolves once the kernel has connected. */
-  readonly connected: Promise<void>;
+  readonly connected = this.#connected.promise;
   readonly #library: Library;
   readonly #context: Context;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #meters = new RequestMeters();
-  #connect: () => void = () => undefined;
-  #drained: (() => void) | undefined;
+  readonly #drained = new Condition();
   #stopped = false;
   #requests = 0;
   #underWay = 0;
   #failures = 0;
-  #loggedMs = -LOG_INTERVAL_MS;
-  #unlogged = 0;
+  readonly #report: FailureLog;
 
   constructor(library: Library, context: Context, clock: Clock, log: Log) {
     this.#library = library;
     this.#context = context;
     this.#clock = clock;
     this.#log = log;
-    this.connected = new Promise((resolve) => {
-      this.#connect = resolve;
-    });
+    this.#report = failureLog(clock, log);
   }
 
   /** The arguments for `fuse_native_mount`: the handlers by operation number, and which of them exist. */
@@ -129,7 +125,7 @@ export class Server {
       ...this.#attributeTable(),
       ...this.#nameTable(),
       init: (record) => {
-        this.#connect();
+        this.#connected.resolve();
         this.#signal('init', record, [0]);
       },
       fgetattr: (record, _, _path: string, file: number) =>
@@ -262,7 +258,7 @@ export class Server {
       const failure = failureOf(thrown);
       failed = !failure.expected;
       this.#signal(operation, record, [-failure.errno, ...rest]);
-      if (failed) this.#report(operation, failure.errno, thrown);
+      if (failed) this.#report(operation, thrown, { errno: failure.errno });
       // A bug ends the process, but the caller gets its answer first.
       if (failure.fatal)
         process.nextTick(() => {
@@ -272,25 +268,13 @@ export class Server {
       if (failed) this.#failures++;
       this.#meters.done(OPCODES[operation], this.#clock.monotonicMs() - startMs, failed);
       this.#underWay--;
-      if (this.#underWay === 0) this.#drained?.();
+      if (this.#underWay === 0) this.#drained.notify();
     }
   }
 
   #count(counter: 'readBytes' | 'writtenBytes', bytes: number): number {
     this.#meters[counter] += bytes;
     return bytes;
-  }
-
-  #report(operation: Operation, errno: number, thrown: unknown): void {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS && !isBug(thrown)) {
-      this.#unlogged++;
-      return;
-    }
-    const reason = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown);
-    this.#log('error', `${operation} failed`, { errno, reason, notLogged: this.#unlogged });
-    this.#loggedMs = nowMs;
-    this.#unlogged = 0;
   }
 
   /** From now on every call is answered ENOTCONN. */
@@ -304,10 +288,7 @@ export class Server {
    */
   async drain(): Promise<void> {
     this.stop();
-    if (this.#underWay > 0)
-      await new Promise<void>((resolve) => {
-        this.#drained = resolve;
-      });
+    if (this.#underWay > 0) await this.#drained.wait();
     const { namespace, files } = this.#context;
     for (const { ino, handle } of files.takeAll())
       try {

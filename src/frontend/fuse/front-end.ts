@@ -13,7 +13,9 @@
  *   serving --suspend()--> suspended, so that another process can take over
  */
 import { Buffer } from 'node:buffer';
-import { isBug, reportedBug, reportIfBug } from '../../base/bugs.js';
+import { failureLog, type FailureLog } from './session/failure-log.js';
+import { Condition, Deferred } from '../../base/async/waiting.js';
+import { reportedBug, reportIfBug } from '../../base/bugs.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { errnoNumber } from '../../base/errors.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -93,8 +95,6 @@ const ENOSYS = errnoNumber('ENOSYS');
 const EINTR = errnoNumber('EINTR');
 const ESTALE = errnoNumber('ESTALE');
 const EPROTO = errnoNumber('EPROTO');
-/** The least time between log lines about unexpected failures. One failing disk can fail thousands of requests. */
-const LOG_INTERVAL_MS = 1000;
 /** The most brief requests for which the event loop stays awake. With more, it has enough work and the callers need the CPUs. */
 export const BRIEF_REQUESTS_MAX = 4;
 
@@ -113,9 +113,8 @@ export class FuseFrontEnd {
   readonly #state: MountState;
   readonly #resent: Map<number, Operation>;
   #negotiated: Negotiated | undefined;
-  #agree: (negotiated: Negotiated) => void = () => undefined;
-  #refuse: (error: Error) => void = () => undefined;
-  #drained: (() => void) | undefined;
+  readonly #ready = new Deferred<Negotiated>();
+  readonly #drained = new Condition();
   #underWay = 0;
   /** Requests in flight that wait for the kernel, which may itself be waiting for us to read more requests. */
   #forKernel = 0;
@@ -127,8 +126,7 @@ export class FuseFrontEnd {
   #requests = 0;
   #failures = 0;
   #interrupts = 0;
-  #loggedMs = -LOG_INTERVAL_MS;
-  #unlogged = 0;
+  readonly #report: FailureLog;
 
   constructor(options: FrontEndOptions) {
     this.#options = options;
@@ -141,10 +139,8 @@ export class FuseFrontEnd {
     });
     this.#retries = new Retries(options.namespace, options.clock, options.log);
     this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
-    this.ready = new Promise((agree, refuse) => {
-      this.#agree = agree;
-      this.#refuse = refuse;
-    });
+    this.ready = this.#ready.promise;
+    this.#report = failureLog(options.clock, options.log);
     const context: Context = {
       namespace: options.namespace,
       outbox: this.#outbox,
@@ -186,7 +182,7 @@ export class FuseFrontEnd {
 
   #agreed(negotiated: Negotiated): void {
     this.#negotiated = negotiated;
-    this.#agree(negotiated);
+    this.#ready.resolve(negotiated);
   }
 
   get negotiated(): Negotiated | undefined {
@@ -306,7 +302,7 @@ export class FuseFrontEnd {
       this.#outbox.memory.fill(0, at, at + INIT_OUT_BYTES).writeUInt32LE(FUSE_MAJOR, at);
     } else {
       this.#outbox.error(request, EPROTO);
-      this.#refuse(new Error('the FUSE protocol of this kernel is too old (before Linux 5.4)'));
+      this.#ready.reject(new Error('the FUSE protocol of this kernel is too old (before Linux 5.4)'));
     }
   }
 
@@ -353,7 +349,7 @@ export class FuseFrontEnd {
       }
       this.#count(request, -1);
       if (this.#paused) this.#balance();
-      if (this.#underWay === 0) this.#drained?.();
+      if (this.#underWay === 0) this.#drained.notify();
     }
   }
 
@@ -371,7 +367,7 @@ export class FuseFrontEnd {
     if (!failure.expected) this.#failures++;
     if (failure.errno === ESTALE) this.#retries.expect(request.pid);
     if (!request.abandoned) this.#outbox.error(request, failure.errno);
-    if (!failure.expected) this.#report(request, thrown);
+    if (!failure.expected) this.#report(opcodeName(request.opcode), thrown, { ino: request.ino, errno: failure.errno });
     // A bug ends the process, but the caller gets its answer first.
     if (failure.fatal) {
       this.#channel.flush(); // nothing can be written after the exception is thrown
@@ -380,22 +376,6 @@ export class FuseFrontEnd {
       });
     }
     return !failure.expected;
-  }
-
-  #report(request: Request, thrown: unknown): void {
-    const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS && !isBug(thrown)) {
-      this.#unlogged++;
-      return;
-    }
-    this.#options.log('error', `${opcodeName(request.opcode)} failed`, {
-      ino: request.ino,
-      errno: failureOf(thrown).errno,
-      reason: thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown),
-      notLogged: this.#unlogged,
-    });
-    this.#loggedMs = nowMs;
-    this.#unlogged = 0;
   }
 
   /** Requests keep being served meanwhile, because this notification, or one queued before it, may wait for a write-back. */
@@ -417,10 +397,7 @@ export class FuseFrontEnd {
 
   /** Resolves when nothing is in flight. The channel must be suspended or closed. */
   async #idle(): Promise<void> {
-    if (this.#underWay > 0)
-      await new Promise<void>((resolve) => {
-        this.#drained = resolve;
-      });
+    if (this.#underWay > 0) await this.#drained.wait();
     await this.#retries.end();
   }
 
@@ -444,7 +421,7 @@ export class FuseFrontEnd {
    * that the kernel left open. Afterwards the front end makes no more calls to the namespace.
    */
   async drain(): Promise<void> {
-    this.#refuse(new Error('the connection to the kernel ended'));
+    this.#ready.reject(new Error('the connection to the kernel ended'));
     await this.#idle();
     const { namespace, log } = this.#options;
     const release = async (action: () => Awaitable<void>): Promise<void> => {

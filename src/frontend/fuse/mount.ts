@@ -9,6 +9,7 @@
  * about fivefold, and can slow a large write by 5 to 20%.
  */
 import { writeFile } from 'node:fs/promises';
+import { Deferred } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -126,7 +127,7 @@ export class FuseMount implements Mount {
   /** Undefined if the mount had already been unmounted. */
   #entry: MountEntry | undefined;
   /** Resolves when the connection to the kernel has ended. */
-  readonly #ended: Promise<void>;
+  readonly #ended = new Deferred();
   readonly #byHelper: boolean;
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
@@ -134,7 +135,6 @@ export class FuseMount implements Mount {
     if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
   });
   readonly #outdated: OutdatedCaches | undefined;
-  readonly #gone: () => void;
   #isClosed = false;
   /** Another process is about to take over. A notification could wait for a request that only that process will answer. */
   #handedOver = false;
@@ -148,11 +148,6 @@ export class FuseMount implements Mount {
     this.#fd = fd;
     this.#state = options.state;
     this.#byHelper = options.byHelper ?? !mayMount();
-    let gone: () => void = () => undefined;
-    this.#ended = new Promise<void>((resolve) => {
-      gone = resolve;
-    });
-    this.#gone = gone;
     this.#channel = new FuseChannel({
       fd,
       requestBytesMax: IN_HEADER_BYTES + WRITE_IN_BYTES + FUSE_IO_BYTES_MAX,
@@ -168,7 +163,7 @@ export class FuseMount implements Mount {
         if (this.#retrieval === undefined) this.#frontEnd.deliver(count);
         else for (let i = 0; i < count; i++) this.#hold(this.#retrieval, i);
       },
-      onGone: gone,
+      onGone: () => this.#ended.resolve(),
     });
     const clock = (this.#clock = options.clock ?? systemClock);
     const { control, objectChanges, log = () => undefined } = options;
@@ -208,7 +203,7 @@ export class FuseMount implements Mount {
       ...(options.state !== undefined && { state: options.state }),
       loseWrite: options.loseWrite,
     });
-    this.closed = this.#ended.then(() => this.#end());
+    this.closed = this.#ended.promise.then(() => this.#end());
   }
 
   async #end(): Promise<void> {
@@ -243,7 +238,7 @@ export class FuseMount implements Mount {
   }
 
   #endsWithin(ms: number): Promise<boolean> {
-    return Promise.race([this.#ended.then(() => true), this.#clock.sleep(ms).then(() => false)]);
+    return Promise.race([this.#ended.promise.then(() => true), this.#clock.sleep(ms).then(() => false)]);
   }
 
   place(): Promise<string | undefined> {
@@ -257,7 +252,7 @@ export class FuseMount implements Mount {
   abort(): void {
     this.#counters ??= this.#channel.counters;
     this.#channel.close();
-    this.#gone();
+    this.#ended.resolve();
   }
 
   /** Makes the kernel forget the attributes and, with `data`, the cached pages of an inode. Resolves when it has. */

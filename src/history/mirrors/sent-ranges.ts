@@ -2,6 +2,7 @@
  * Remembers in which file a receiver has each stored range, so that a sender can refer to that file. The ranges lie in containers that never
  * change: the blobs of a pool, or the packs of a repository.
  */
+import { partitionPoint } from '../../base/data/sorted.js';
 import type { NodeId } from '../../namespace/api/tree-changes.js';
 import { SENT_RANGES_MAX, SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 
@@ -25,13 +26,7 @@ export function isWorthRemembering(bytes: number, fullness: number): boolean {
 
 /** Returns the index of the first range that ends after an offset. */
 function firstAfter(ranges: readonly number[], offset: number): number {
-  let [low, high] = [0, ranges.length / FIELDS];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((ranges[middle * FIELDS + 1] ?? 0) <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low * FIELDS;
+  return FIELDS * partitionPoint(ranges.length / FIELDS, (at) => (ranges[at * FIELDS + 1] ?? 0) <= offset);
 }
 
 export class SentRanges<Container> {

@@ -1,5 +1,6 @@
 /** Records administrative actions. The daemon and the commands that need no daemon both use it, and append to the same files. */
 import { Buffer } from 'node:buffer';
+import { within } from '../../base/async/waiting.js';
 import { limitWait, systemRandom, type Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { randomIdText } from '../../base/data/ids.js';
@@ -85,13 +86,7 @@ export class AdminLog {
 
 /** Makes the queued lines durable, but waits only a limited time for that. */
 export async function flushInTime(clock: Clock, queues: readonly LineQueue[]): Promise<void> {
-  await new Promise<void>((resolve) => {
-    const cancel = limitWait(clock, SYNC_WAIT_MS, resolve);
-    void Promise.all(queues.map((queue) => queue.flush())).then(() => {
-      cancel();
-      resolve();
-    });
-  });
+  await within(clock, SYNC_WAIT_MS, Promise.all(queues.map((queue) => queue.flush())), limitWait);
 }
 
 /** A field that no longer fits into the line is replaced with a mark. */

@@ -7,21 +7,14 @@
  *
  * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob that lacks shards.
  */
-import type { Clock } from '../../base/async/clock.js';
 import { BACKGROUND_INTERVAL_MS, INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { Storage } from '../../storage/api/storage.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { decodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey } from '../../index/schema/tables.js';
-import type { Pins } from '../../base/data/pins.js';
-import type { KeptBlobs } from '../content/kept-blobs.js';
-import type { BlobWriter } from '../content/blob-writer.js';
 import { FreshFiles, type FreshFile } from './fresh-files.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { PackStore, type Packed } from './pack-store.js';
 import { Repacker, type Repacked } from './repacker.js';
 import { SmallExtents } from './small-extents.js';
@@ -38,21 +31,12 @@ import {
   REPACK_DROPS_SHARE,
   REPACK_INTERVAL_MS,
 } from '../limits.js';
-import { BlobRewriter } from './blob-rewriter.js';
+import { type RewriterOptions, BlobRewriter } from './blob-rewriter.js';
 import { PackQueue, type Pack } from './pack-queue.js';
 import { SavedQueue } from './saved-queue.js';
 
-export interface PackerOptions {
-  readonly metadataStore: MetadataStore;
-  readonly storage: Storage;
-  readonly writer: BlobWriter;
-  readonly kept: KeptBlobs;
-  readonly activeInodes: ActiveInodes;
-  readonly clock: Clock;
+export interface PackerOptions extends RewriterOptions {
   readonly tasks: Supervisor;
-  readonly epoch: number;
-  readonly newWriteBackId: () => number;
-  readonly pins: Pins;
   readonly space: Space;
 }
 

@@ -2,6 +2,7 @@
  * Reads a range of an object into its caller's buffers, past the read cache. The caller reads ahead by filling several buffers at a time,
  * and should make each as large as a blob, so that all disks work at once and a missing shard costs no further read.
  */
+import { allEnded } from '../../base/async/in-parallel.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import type { Pins } from '../../base/data/pins.js';
@@ -40,7 +41,7 @@ export class DirectRange implements ObjectRange {
     const planned = this.#planning.enqueue(() => this.#plan(target, loads));
     // Nothing may write to the target after a failure is reported.
     await allSettled([planned]);
-    for (const result of await allSettled([planned, ...loads])) if (result.status === 'rejected') throw result.reason;
+    await allEnded([planned, ...loads]);
   }
 
   close(): Promise<void> {

@@ -1,6 +1,7 @@
 /** The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save what they replace. */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
+import { partitionPoint } from '../../base/data/sorted.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
@@ -115,13 +116,8 @@ export class SnapshotSet {
 
   /** Returns the id of the last live snapshot up to `id`, or 0. */
   upTo(id: number): number {
-    let [low, high] = [0, this.live.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.live[middle]?.id ?? Infinity) <= id) low = middle + 1;
-      else high = middle;
-    }
-    return this.live[low - 1]?.id ?? 0;
+    const count = partitionPoint(this.live.length, (at) => (this.live[at]?.id ?? Infinity) <= id);
+    return this.live[count - 1]?.id ?? 0;
   }
 
   /** Returns the id of the first live snapshot after `id`, or Infinity. */

@@ -1,7 +1,8 @@
 /** What the lending and the borrowing side of a partition share: their dependencies, and the link to the other partitions. */
+import { allEnded } from '../../base/async/in-parallel.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Pins } from '../../base/data/pins.js';
-import { allSettled, OperatingError } from '../../base/errors.js';
+import { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Storage } from '../../storage/api/storage.js';
@@ -81,9 +82,4 @@ export class Link {
 /** Runs `work` for all partitions at once, so that one without a leader delays no other. */
 export function forEachPartition(partitions: Iterable<number>, work: (partition: number) => Promise<void>): Promise<void> {
   return allEnded([...partitions].map(work));
-}
-
-/** @throws the first failure, once all have ended */
-export async function allEnded(work: readonly Promise<void>[]): Promise<void> {
-  for (const result of await allSettled(work)) if (result.status === 'rejected') throw result.reason;
 }

@@ -1,4 +1,5 @@
 /** The loans of one partition. It borrows for a move, answers the other partitions, and returns unused loans in the background. */
+import { allEnded } from '../../base/async/in-parallel.js';
 import { must } from '../../base/assert.js';
 import { Mutex } from '../../base/async/mutex.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -15,7 +16,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { Borrower } from './borrower.js';
 import { Lender } from './lender.js';
 import { originOf } from './origins.js';
-import { Link, type LoanParts, allEnded } from './parts.js';
+import { Link, type LoanParts } from './parts.js';
 import { Reconciler } from './reconciler.js';
 import { Losses } from './losses.js';
 import { BorrowedReads } from './borrowed-reads.js';

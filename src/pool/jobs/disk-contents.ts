@@ -3,6 +3,7 @@
  * background, and only when a caller finds the last count too old. The caller waits a limited time for it. Nothing is written.
  * The codes and disks of the blobs that were placed since are added to each answer, so an old count never promises too much (I15).
  */
+import { within } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -86,7 +87,7 @@ export class DiskContents {
       this.#counting ??= this.#count().finally(() => {
         this.#counting = undefined;
       });
-    if (this.#counting !== undefined) await (waits ? this.#counting : this.#atMost(this.#counting));
+    if (this.#counting !== undefined) await (waits ? this.#counting : within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#counting));
     return this.#withPlaced;
   }
 
@@ -100,15 +101,6 @@ export class DiskContents {
   resume(known: CountedContents): void {
     const freshSeconds = (known.countedAt - known.beganAt) / DISK_CONTENTS_SHARE - Math.abs(this.#clock.now().seconds - known.countedAt);
     [this.#known, this.#freshUntilMs] = [known, this.#clock.monotonicMs() + 1000 * freshSeconds];
-  }
-
-  async #atMost(work: Promise<void>): Promise<void> {
-    let cancel = (): void => undefined;
-    const late = new Promise<void>((resolve) => {
-      cancel = this.#clock.after(DISK_CONTENTS_WAIT_MS, resolve);
-    });
-    await Promise.race([work, late]);
-    cancel();
   }
 
   /** Never rejects. */

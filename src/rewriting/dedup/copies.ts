@@ -1,4 +1,5 @@
 /** Arithmetic on lists of copies, which map ranges of a chunk or of a blob to ranges of blobs. Each list is in order and has no overlaps. */
+import { partitionPoint } from '../../base/data/sorted.js';
 import type { Copy } from '../../index/schema/dedup-rows.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
 
@@ -17,13 +18,7 @@ export function copiesIn(copies: readonly Copy[], span: Span, origin = span.star
 }
 
 function firstEndingAfter(copies: readonly Copy[], offset: number): number {
-  let [low, high] = [0, copies.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((copies[middle]?.end ?? 0) > offset) high = middle;
-    else low = middle + 1;
-  }
-  return low;
+  return partitionPoint(copies.length, (at) => (copies[at]?.end ?? 0) <= offset);
 }
 
 /** Returns the range of its blob that a copy takes. */

@@ -23,6 +23,7 @@
  * - OPEN of a replaced inode is answered with ESTALE too (`../session/retries.ts`).
  */
 import type { Buffer } from 'node:buffer';
+import { Deferred } from '../../../base/async/waiting.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoName, errnoNumber, ignoreFailure, OperatingError } from '../../../base/errors.js';
@@ -70,15 +71,10 @@ class Round {
   /** A name is removed when the kernel has dropped it. */
   readonly names = new Map<string, Name>();
   readonly inodes = new Map<Ino, Outdated['inodes'][number]>();
-  resolve: () => void = () => undefined;
-  reject: (error: Error) => void = () => undefined;
-  readonly done = new Promise<void>((resolve, reject) => {
-    this.resolve = resolve;
-    this.reject = reject;
-  });
+  readonly done = new Deferred();
 
   constructor(readonly area: 0 | 1) {
-    this.done.catch(ignoreFailure);
+    this.done.promise.catch(ignoreFailure);
   }
 
   get isEmpty(): boolean {
@@ -159,9 +155,9 @@ export class OutdatedCaches {
     records.add(round.area, outdated);
     records.clear(PREPARED);
     round.add(outdated);
-    if (round.isEmpty) return this.#sending?.done ?? Promise.resolve();
+    if (round.isEmpty) return this.#sending?.done.promise ?? Promise.resolve();
     this.#start();
-    return round.done;
+    return round.done.promise;
   }
 
   #start(): void {
@@ -177,7 +173,7 @@ export class OutdatedCaches {
       await this.#sendUntilTaken(round);
       this.#options.records.clear(round.area);
       this.#sending = undefined;
-      round.resolve();
+      round.done.resolve();
     }
     // Only an earlier daemon's records can be left here.
     this.#options.records.clear(this.#filling.area);
@@ -193,7 +189,7 @@ export class OutdatedCaches {
       if (failures >= last) {
         const message = `the mount may show outdated files, because the kernel could not be notified of a change (${errnoName(errno)})`;
         if (failures === last) log('error', message);
-        for (const waiting of [round, this.#filling]) if (!waiting.isEmpty) waiting.reject(new OperatingError('EIO', message));
+        for (const waiting of [round, this.#filling]) if (!waiting.isEmpty) waiting.done.reject(new OperatingError('EIO', message));
       }
       await clock.sleep(FAILURE_PAUSES_MS[Math.min(failures, last)] as number);
     }

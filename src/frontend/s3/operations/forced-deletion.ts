@@ -2,7 +2,7 @@
  * MinIO's header `x-minio-force-delete`, with which one request deletes every version in a bucket or below a key. The sender needs the
  * permission for each of those deletions, and no lock is bypassed.
  */
-import { allSettled } from '../../../base/errors.js';
+import { allEnded } from '../../../base/async/in-parallel.js';
 import type { VersionId } from '../../../namespace/api/object-store.js';
 import { accessDenied, demandOnObject } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
@@ -48,7 +48,6 @@ export async function deleteAllVersions(call: BucketCall): Promise<void> {
         if (clock.monotonicMs() > endMs) throw new S3Error('SlowDown', 'The deletion is not finished. Repeat the request.');
         const part = page.slice(at, at + DELETES_AT_A_TIME);
         // No deletion may outlive the request.
-        const results = await allSettled(part.map(({ key, version }) => deleteVersion(call, key, version)));
-        for (const result of results) if (result.status === 'rejected') throw result.reason;
+        await allEnded(part.map(({ key, version }) => deleteVersion(call, key, version)));
       }
 }
