@@ -1,29 +1,31 @@
 /** Fetches the answers that a daemon sends in pages. The command and the browser both use this file, so it needs nothing of Node. */
 import type { TaskPage } from './api/paged-task.js';
 import type { Client, AnswerOf, ControlRequest } from './operations.js';
-import type { QuotaAnswer, QuotaReport } from './quotas/operations.js';
+import type { QuotaReport } from './quotas/operations.js';
 
-type ListVerb = `${'bucket' | 'user' | 'group' | 'role' | 'policy' | 'key'}-list` | 'quota-usage';
+type ListVerb = `${'bucket' | 'user' | 'group' | 'role' | 'policy' | 'key' | 'migrate'}-list` | 'quota-usage';
 type TaskVerb = `snapshot-${'list' | 'diff' | 'restore' | 'rollback' | 'rollback-summary' | 'delete'}`;
 
-export async function allPages<V extends ListVerb>(client: Pick<Client, 'request'>, verb: V): Promise<AnswerOf<V>['items'][number][]> {
-  const found: AnswerOf<ListVerb>['items'][number][] = [];
-  for (let after: string | null = ''; after !== null;) {
-    const page: AnswerOf<ListVerb> = await client.request<ControlRequest<ListVerb>>({ verb, after });
+/** Collects the items of all pages. Each page names the position of the next one, or null. */
+export async function allItems<Position, Item>(
+  first: Position,
+  fetch: (from: Position) => Promise<{ readonly items: readonly Item[]; readonly next: Position | null }>,
+): Promise<Item[]> {
+  const found: Item[] = [];
+  for (let from: Position | null = first; from !== null;) {
+    const page = await fetch(from);
     found.push(...page.items);
-    after = page.next;
+    from = page.next;
   }
   return found;
 }
 
-export async function directoryQuotas(client: Pick<Client, 'request'>): Promise<QuotaReport[]> {
-  const found: QuotaReport[] = [];
-  for (let from: number | null = 0; from !== null;) {
-    const page: QuotaAnswer = await client.request({ verb: 'quota-list', from });
-    found.push(...page.quotas);
-    from = page.next;
-  }
-  return found;
+export function allPages<V extends ListVerb>(client: Pick<Client, 'request'>, verb: V): Promise<AnswerOf<V>['items'][number][]> {
+  return allItems<string, AnswerOf<ListVerb>['items'][number]>('', (after) => client.request<ControlRequest<ListVerb>>({ verb, after }));
+}
+
+export function directoryQuotas(client: Pick<Client, 'request'>): Promise<QuotaReport[]> {
+  return allItems(0, (from) => client.request({ verb: 'quota-list', from }).then(({ quotas, next }) => ({ items: quotas, next })));
 }
 
 export async function* taskPages<R extends ControlRequest<TaskVerb>>(

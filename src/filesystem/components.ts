@@ -1,4 +1,5 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
+import type { CoreParts } from '../namespace/inodes/core-parts.js';
 import { Supervisor } from '../base/tasks/supervisor.js';
 import { Activity } from '../namespace/api/activity.js';
 import { PoolGate } from '../namespace/gate.js';
@@ -45,51 +46,11 @@ import { lockGuard } from '../namespace/transactions/lock-guard.js';
 import { WriteBack } from '../namespace/write/write-back.js';
 import { Xattrs } from '../namespace/tree/xattrs.js';
 import { PoolLoans } from '../partitioning/loans/pool-loans.js';
-import type { RangeParts } from '../partitioning/ranges/parts.js';
 
 /** The window buffers that stay allocated while little is written. */
 const WINDOWS_KEPT = 1;
 
-export interface Components {
-  readonly metadataStore: MetadataStore;
-  readonly pins: Pins;
-  readonly kept: KeptBlobs;
-  readonly lostExtents: LostExtents;
-  readonly oldState: OldState;
-  readonly gate: PoolGate;
-  readonly tasks: Supervisor;
-  readonly quotas: QuotaKeeper;
-  readonly ownerQuotas: OwnerQuotaKeeper;
-  readonly space: Space;
-  readonly budget: Budget;
-  readonly activeInodes: ActiveInodes;
-  readonly windows: BufferPool;
-  readonly writeBack: WriteBack;
-  readonly packer: Packer;
-  readonly scheduler: CommitScheduler;
-  readonly fetcher: Fetcher;
-  readonly files: Files;
-  readonly ranges: Ranges;
-  readonly directories: Directories;
-  readonly renames: Renames;
-  readonly attributes: AttributeChanges;
-  readonly xattrs: Xattrs;
-  readonly takeover: NamespaceTakeover;
-  readonly activity: Activity;
-  readonly objects: PoolObjects;
-  readonly outbox: PoolOutbox;
-  readonly lockedFiles: LockedFiles;
-  readonly linkedLocks: LinkedLocks;
-  readonly locker: Locker;
-  readonly snapshots: PoolSnapshots;
-  readonly mirrors: PoolMirrors;
-  readonly paths: PoolPaths;
-  readonly classes: PoolClasses;
-  readonly dedup: PoolDedup;
-  readonly loans: PoolLoans;
-  readonly rangeParts: RangeParts;
-  readonly rollbacks: PoolRollbacks;
-}
+export type Components = Readonly<ReturnType<typeof createComponents>>;
 
 /** The state of the namespace that its components ask for. */
 export interface NamespaceState {
@@ -99,7 +60,7 @@ export interface NamespaceState {
   readonly checkWritable: () => void;
 }
 
-export function createComponents(options: NamespaceOptions, { stopped, checkWritable }: NamespaceState): Components {
+export function createComponents(options: NamespaceOptions, { stopped, checkWritable }: NamespaceState) {
   const { index, storage, clock, random, secrets, log, settings, epoch, onInvalidate = (): void => undefined } = options;
   const metadataStore = new MetadataStore(index, storage, log, clock);
   const pins = new Pins();
@@ -199,7 +160,7 @@ function windowPool({ storage, settings, clock }: NamespaceOptions): BufferPool 
 }
 
 function lostExtentsOf(
-  { writer, kept, activeInodes }: Pick<Components, 'kept' | 'activeInodes'> & { readonly writer: BlobWriter },
+  { writer, kept, activeInodes }: Pick<CoreParts, 'writer' | 'kept' | 'activeInodes'>,
   { changes }: PoolObjects,
 ): LostExtents {
   return new LostExtents({

@@ -1,4 +1,5 @@
 /** The components of a namespace that the layers above it use. */
+import type { RangeParts } from '../partitioning/ranges/parts.js';
 import type { PathStore } from '../namespace/api/path-store.js';
 import type { MirrorStore } from '../namespace/api/mirrors.js';
 import type { Rollbacks } from '../namespace/api/rollback.js';
@@ -36,7 +37,7 @@ export class PublicComponents {
   readonly dedup: Components['dedup'];
   readonly rollbacks: Rollbacks;
   /** What moves between partitions work on. */
-  readonly rangeParts: Components['rangeParts'];
+  readonly rangeParts: RangeParts;
 
   constructor(components: Components) {
     this.metadataStore = components.metadataStore;

@@ -3,6 +3,7 @@
  * answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the design.
  */
 import { rm } from 'node:fs/promises';
+import type { NodeParts } from './partition/node-parts.js';
 import { ControlAudit } from '../admin/api/control-audit.js';
 import type { Origin, Service, StopProgress } from '../admin/api/host.js';
 import { type Call, isChange } from '../admin/api/operation.js';
@@ -18,7 +19,6 @@ import { repeatEvery } from '../base/async/repeat-every.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
-import type { Log } from '../base/log.js';
 import { packageVersion } from '../base/package-root.js';
 import { Task } from '../base/tasks/task.js';
 import type { KeyValueStore } from '../cluster/api/key-value.js';
@@ -34,8 +34,8 @@ import { ReplicaPlacer } from '../cluster/registry/replica-placer.js';
 import { readClusterReport } from '../cluster/registry/report.js';
 import { watchCluster, type WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
-import { partitionFolders, serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
-import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from '../config/folders.js';
+import { partitionFolders, serviceSocket } from '../config/cluster-settings.js';
+import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../config/folders.js';
 import { findDefinition, readDefinition, type PoolDefinition } from '../config/pool-definition.js';
 import { OPTIONAL_FEATURES } from '../disk/identity/features.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
@@ -66,15 +66,12 @@ const DEFINITIONS_MS = 30_000;
 /** How many replicas it loads at a time in place of their holders. The last running node would otherwise load all at once. */
 const STAND_IN_LOADS_MAX = 2;
 
-export interface NodeOptions {
-  readonly folders: Folders;
+export interface NodeOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'log'> {
   /** The definition of partition 0. */
   readonly definition: PoolDefinition;
-  readonly cluster: ClusterSettings;
   readonly keys: PoolKeys | undefined;
   /** A command waits for the start, and can report a failure. Otherwise the node keeps trying to reach etcd. */
   readonly attended: boolean;
-  readonly log: Log;
   readonly progress: (text: string) => void;
 }
 

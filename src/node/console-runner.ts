@@ -1,10 +1,9 @@
 /** What the console of a daemon and that of a node share: their settings, and the names and links under which they are reached. */
 import { hostname } from 'node:os';
+import type { NodeParts } from './partition/node-parts.js';
 import type { LoginReport } from '../admin/api/host.js';
 import { OperatingError } from '../base/errors.js';
-import type { Log } from '../base/log.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
-import type { Folders } from '../config/folders.js';
 import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../config/pool-definition.js';
 import type { S3Server } from '../frontend/s3/api/server.js';
 import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
@@ -22,11 +21,7 @@ function loginUrl(settings: ConsoleSettings, serverUrl: string, secret: string):
   return `${origin}/#login=${secret}`;
 }
 
-export interface ConsoleRunnerOptions {
-  readonly folders: Folders;
-  readonly definition: PoolDefinition;
-  readonly log: Log;
-}
+export type ConsoleRunnerOptions = Pick<NodeParts, 'folders' | 'definition' | 'log'>;
 
 export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> extends ServerRunner<ConsoleSettings, Server> {
   readonly #pool: string;

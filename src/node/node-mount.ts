@@ -3,6 +3,7 @@
  * therefore stays in place when the leader changes or the node restarts, and it needs no key.
  */
 import * as v from 'valibot';
+import type { NodeParts } from './partition/node-parts.js';
 import { declaring, type OperationOn } from '../admin/api/operation.js';
 import { OperationTable } from '../admin/api/table.js';
 import { mountSocket } from '../admin/client/node-mount-client.js';
@@ -10,7 +11,6 @@ import { ControlServer } from '../admin/socket/control-server.js';
 import { systemClock } from '../base/async/clock.js';
 import { text, flag, count } from '../base/data/schemas.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
-import type { Log } from '../base/log.js';
 import { retry, steady } from '../base/tasks/backoff.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import { LeaderLink } from '../cluster/files/leader-link.js';
@@ -18,8 +18,8 @@ import { FILES_SERVICE } from '../cluster/files/protocol.js';
 import { RemoteNamespace } from '../cluster/files/remote-namespace.js';
 import { Peers } from '../cluster/peers/peers.js';
 import { watchCluster, type WatchedCluster } from '../cluster/registry/watch-cluster.js';
-import { partitionFolders, serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
-import { ensureFolder, type Folders } from '../config/folders.js';
+import { partitionFolders, serviceSocket } from '../config/cluster-settings.js';
+import { ensureFolder } from '../config/folders.js';
 import type { MountOptions } from '../config/mount-options.js';
 import { mountFuse, type FuseMount } from '../frontend/fuse/mount.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
@@ -30,15 +30,12 @@ import { takeLocalLock } from './partition/local-lock.js';
 /** The wait between attempts to reach etcd and a leader, when no command waits for the mount. */
 const RETRY_MS = 1000;
 
-export interface NodeMountOptions {
-  readonly folders: Folders;
+export interface NodeMountOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'log'> {
   readonly pool: string;
-  readonly cluster: ClusterSettings;
   readonly mountpoint: string;
   readonly mountOptions: MountOptions;
   /** A command waits for the mount, and can report a failure. */
   readonly attended: boolean;
-  readonly log: Log;
 }
 
 const mountOperation = declaring<NodeMount, object>({});

@@ -8,14 +8,12 @@
  * A node without a replica waits until it should hold one, or until the holders leave the partition without a leader. It deletes the replica
  * once others have relieved it. While the cluster is halted, the node neither follows nor leads, and saves its replica to the stores.
  */
+import type { NodeParts } from './partition/node-parts.js';
 import { systemClock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
-import type { Log } from '../base/log.js';
-import type { KeyValueStore } from '../cluster/api/key-value.js';
 import { planLeaders } from '../cluster/registry/leader-plan.js';
 import { resign, type NodeSession } from '../cluster/registry/node-session.js';
 import { holdersOf, isRelieved, isUpToDate, lineOfSuccession } from '../cluster/registry/replica-plan.js';
-import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import type { LeaderProcess } from './leader-process.js';
 import type { Presence } from './presence.js';
 import type { Replica } from './replica.js';
@@ -37,20 +35,17 @@ const VACANT_REST_MS_MAX = 30_000;
 /** A daemon that served this long ends a series of failures. */
 const STABLE_MS = 60_000;
 
-export interface RoleOptions {
+export interface RoleOptions extends Pick<NodeParts, 'kv' | 'view' | 'log'> {
   readonly partition: number;
   readonly pool: string;
   /** The name of this node. */
   readonly self: string;
-  readonly kv: KeyValueStore;
-  readonly view: WatchedCluster;
   readonly presence: Pick<Presence, 'session'>;
   readonly replica: Replica;
   readonly standby: Pick<Standby, 'take'>;
   readonly disk: { readonly full: boolean };
   /** The node has the capacity to load a replica in place of its holders. */
   readonly mayStandIn: () => boolean;
-  readonly log: Log;
 }
 
 interface Term {

@@ -1,23 +1,19 @@
 /** Runs a node's S3 router with the machine's own settings and those that the cluster shares. */
 import { availableParallelism } from 'node:os';
+import type { NodeParts } from './partition/node-parts.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
-import type { KeyValueStore } from '../cluster/api/key-value.js';
-import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import { TRANSFER_WORKERS_MAX } from '../cluster/routing/limits.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
 import { TransferWorkers } from '../cluster/routing/transfer-workers.js';
-import { serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
+import { serviceSocket } from '../config/cluster-settings.js';
 import { readDefinition } from '../config/pool-definition.js';
 import type { S3Settings } from '../config/s3-settings.js';
 import { launchWorker } from '../process/launch-worker.js';
 import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
 import { S3Runner, type S3RunnerOptions } from './s3-runner.js';
 
-export interface RouterServiceOptions extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'> {
-  readonly cluster: ClusterSettings;
-  readonly kv: KeyValueStore;
-  readonly view: WatchedCluster;
-}
+export interface RouterServiceOptions
+  extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'>, Pick<NodeParts, 'cluster' | 'kv' | 'view'> {}
 
 export class RouterService extends S3Runner {
   readonly #options: RouterServiceOptions;

@@ -6,6 +6,7 @@
  *   write, append, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
  */
 import { Buffer } from 'node:buffer';
+import type { NamespaceParts } from '../namespace/parts.js';
 import { assert } from '../base/assert.js';
 import type { Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../base/errors.js';
@@ -31,30 +32,21 @@ import type { Storage, StoredBlob } from '../storage/api/storage.js';
 import type { Activity } from '../namespace/api/activity.js';
 import { S_IFREG } from '../namespace/api/modes.js';
 import type { Draft, ObjectReader, OwnDraft, Owner } from '../namespace/api/object-store.js';
-import type { BlobWriter } from '../namespace/content/blob-writer.js';
 import { extentsToCopy } from '../namespace/files/ranges.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
-import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import { OBJECT_DIRECT_BYTES_MIN } from './limits.js';
-import type { Packer } from '../namespace/packing/packer.js';
-import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
 import type { WriteBack } from '../namespace/write/write-back.js';
 import type { DraftBuffers } from './draft-buffers.js';
 import { summaryOf } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 
-export interface DraftOptions {
-  readonly metadataStore: MetadataStore;
-  readonly activeInodes: ActiveInodes;
+export interface DraftOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'writer' | 'packer' | 'epoch'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'smallBytesMax'>;
-  readonly writer: BlobWriter;
   readonly writeBack: Pick<WriteBack, 'room'>;
-  readonly packer: Packer;
   readonly buffers: DraftBuffers;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
-  readonly epoch: number;
 }
 
 export class ContentDraft implements OwnDraft {

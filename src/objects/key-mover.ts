@@ -3,16 +3,14 @@
  * program that copies a bucket through the mount may create the entries in any order. Each move is one transaction, and a key works in
  * either place. The removals are noted only in memory, so all escaped keys are tried after a start.
  */
+import type { NamespaceParts } from '../namespace/parts.js';
 import { within } from '../base/async/waiting.js';
-import type { Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, type ErrnoName } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
-import type { Supervisor } from '../base/tasks/supervisor.js';
 import type { Task } from '../base/tasks/task.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { Bucket } from '../namespace/api/object-store.js';
 import { FREED_NAMES_MAX, KEY_MOVE_DELAY_MS } from './limits.js';
-import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 import { direntName } from '../namespace/transactions/metadata-transaction.js';
 import { placeOf } from './key-places.js';
 import { freePathOf, type KeyTree } from './key-tree.js';
@@ -23,13 +21,9 @@ import type { ObjectChanges } from './object-changes.js';
 /** A lock, a quota or a binding that cannot update the kernel's caches keeps a key where it is. */
 const REFUSALS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EDQUOT', 'EROFS', 'ENOENT']);
 
-interface KeyMoverOptions {
-  readonly metadataStore: MetadataStore;
+interface KeyMoverOptions extends Pick<NamespaceParts, 'metadataStore' | 'clock' | 'tasks' | 'stopped'> {
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
-  readonly clock: Clock;
-  readonly tasks: Supervisor;
-  readonly stopped: () => boolean;
 }
 
 export class KeyMover {

@@ -3,9 +3,9 @@
  * the range before the first byte, which keeps the content if the mount overwrites the file in place (I5). It never sees uncommitted writes.
  */
 import { Buffer } from 'node:buffer';
+import type { NamespaceParts } from '../namespace/parts.js';
 import type { Clock } from '../base/async/clock.js';
 import type { BlobId } from '../base/data/ids.js';
-import type { Pins } from '../base/data/pins.js';
 import { ignoreFailure, refuse } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
 import { decodeLocationRow } from '../index/schema/blob-rows.js';
@@ -20,26 +20,20 @@ import type { Activity } from '../namespace/api/activity.js';
 import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectRange, type ObjectReader } from '../namespace/api/object-store.js';
 import { extentOfRow } from '../namespace/content/content.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
-import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from './limits.js';
 import { READ_AHEAD_EXTENTS } from '../namespace/limits.js';
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
-import { BlobGone, type Fetched, type Fetcher } from '../namespace/read/fetcher.js';
+import { BlobGone, type Fetched } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';
-import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
 
 const PIECE_BYTES = 1 * MiB;
 const ZEROS = Buffer.alloc(PIECE_BYTES);
 /** The extents that are read under the lock at a time. Inline ones may take 128 KiB each. */
 const SCAN_ROWS = 32;
 
-export interface OpenObjectOptions {
-  readonly metadataStore: MetadataStore;
-  readonly activeInodes: ActiveInodes;
+export interface OpenObjectOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'fetcher' | 'pins'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'read' | 'sourceOf'>;
-  readonly fetcher: Fetcher;
-  readonly pins: Pins;
   /** Counts the full pieces that all readers hold. */
   readonly fullPieces: { count: number };
   readonly clock: Pick<Clock, 'yield'>;

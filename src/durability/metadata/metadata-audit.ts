@@ -2,8 +2,7 @@
  * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters' replicas and logs, the working replica, and
  * index backups. Scrub and check run all of it. The replicas are also verified once after each start, because a start does not read them.
  */
-import type { Clock } from '../../base/async/clock.js';
-import type { Log } from '../../base/log.js';
+import type { ServiceParts } from '../jobs/parts.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Disk } from '../../disk/device/disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
@@ -14,7 +13,7 @@ import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/ap
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import type { Pause } from '../../quorum/api/state-machine.js';
 import { JobEnded } from '../jobs/job.js';
-import { Pace, type Usage } from '../jobs/pace.js';
+import { Pace } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
 import { auditBackups, type BackupWriter, type NumberedDisk } from './index-backups.js';
 import { describeItem, reportOf, type MetadataItem } from './report.js';
@@ -24,7 +23,7 @@ const AFTER_START_MS = 5000;
 /** No step of an audit takes longer. Any further time between two pauses was spent waiting or repairing, and is not paced. */
 const STEP_MS_MAX = 50;
 
-export interface MetadataAuditOptions {
+export interface MetadataAuditOptions extends Pick<ServiceParts, 'usage' | 'clock' | 'log'> {
   readonly quorum: Pick<QuorumLog, 'audit'>;
   readonly working: Pick<ReadableReplica, 'discard' | 'isVerified'>;
   readonly diskSet: Pick<DiskSet, 'members'>;
@@ -34,9 +33,6 @@ export interface MetadataAuditOptions {
   /** Otherwise this inspects the disk's share of the key for secrets, which is reported with the superblock. */
   readonly shares?: { inspect(disk: Disk): Promise<Inspection> } | undefined;
   readonly backups: BackupWriter;
-  readonly usage: Usage;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 export interface AuditRequest {

@@ -3,12 +3,12 @@
  * that may return are online, too few shards are intact on them, and a read fails.
  */
 import { Buffer } from 'node:buffer';
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../jobs/parts.js';
 import type { Location } from '../../base/data/location.js';
 import { isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { FRAME_BYTES, KiB } from '../../base/limits.js';
 import type { DiskSet } from '../../disk/disk-set.js';
-import type { IndexStore, Row } from '../../index/api/index-store.js';
+import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { GIVEN_UP, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
@@ -19,7 +19,6 @@ import { isKnownLost } from '../../namespace/content/known-losses.js';
 import type { Piece } from '../../namespace/content/lost-extents.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { SavedState } from '../../history/snapshots/saved-state.js';
-import type { Storage } from '../../storage/api/storage.js';
 import { geometryOf } from '../../storage/format/record.js';
 import type { Loss } from '../../namespace/api/loans.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
@@ -38,12 +37,8 @@ export interface FileId {
   readonly snapshot?: number | undefined;
 }
 
-export interface LostFileOptions {
-  readonly index: IndexStore;
-  readonly storage: Storage;
+export interface LostFileOptions extends Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'loans'>;
-  readonly diskSet: DiskSet;
-  readonly clock: Clock;
 }
 
 export interface LostExtent {

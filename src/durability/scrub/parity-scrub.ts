@@ -1,13 +1,11 @@
 /** The part of a scrub that compares parity with data. It reads only blobs without digests, and most of them gain digests, so it reads each of them once. */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../jobs/parts.js';
 import type { BlobId } from '../../base/data/ids.js';
-import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { recordBytesOf } from '../../storage/format/record.js';
-import type { Storage } from '../../storage/api/storage.js';
 import type { JobContext } from '../jobs/job.js';
-import { Pace, rateOf, type Usage } from '../jobs/pace.js';
+import { Pace, rateOf } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
 import { inconsistentBlobs, judgeBlob, recordVerdict } from '../survey/parity.js';
 import { surveyBlobs } from '../survey/survey.js';
@@ -15,12 +13,8 @@ import { surveyBlobs } from '../survey/survey.js';
 /** A scrub's result is kept in the index, so it names only this many files. `check` names all of them. */
 const NAMED_FILES_MAX = 16;
 
-export interface ParityScrubOptions {
+export interface ParityScrubOptions extends Pick<ServiceParts, 'storage' | 'usage' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore'>;
-  readonly storage: Storage;
-  readonly usage: Usage;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Records a bad or missing shard as endangered and schedules a heal. Resolves when the shard is recorded. */
   readonly repair: (blob: BlobId, shard: number) => Promise<void>;
   /** Returns the paths of at most `most` files that have data in these blobs. */

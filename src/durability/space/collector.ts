@@ -10,10 +10,10 @@
  * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14). The same holds
  * until the other partitions of a cluster have stated what they borrow.
  */
+import type { ServiceParts } from '../jobs/parts.js';
 import { must } from '../../base/assert.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { EPOCH_MAX, makeBlobId } from '../../base/data/ids.js';
-import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { BACKGROUND_INTERVAL_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
@@ -29,17 +29,12 @@ import { decodeNumber } from '../../index/schema/work-rows.js';
 import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, decodeLocation } from '../../storage/format/location-codec.js';
-import type { Storage } from '../../storage/api/storage.js';
-import type { Log } from '../../base/log.js';
 import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
 import { undecidedEpoch } from './older-index.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 
-export interface CollectorOptions {
+export interface CollectorOptions extends Pick<ServiceParts, 'storage' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'tasks'>;
-  readonly storage: Storage;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Defaults to COLLECT_WAITING_MAX. */
   readonly waitingMax?: number;
 }

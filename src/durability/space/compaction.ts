@@ -13,25 +13,21 @@
  * with its last record. The live size of a segment from an earlier epoch is known only after a scan, so each round scans up to 16 small or
  * partly freed segments on each disk.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../jobs/parts.js';
 import { asOperatingError, crashOnBug } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { ScannedShard, SegmentUse } from '../../storage/api/storage.js';
-import { Pace, type Usage } from '../jobs/pace.js';
+import { Pace } from '../jobs/pace.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
-import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { COMPACT_BYTES_MAX, COMPACT_INTERVAL_MS, COMPACT_SURVEYS_MAX, HEAL_SHARE, SMALL_SEGMENTS_MAX } from '../limits.js';
 import type { Disks } from '../survey/survey.js';
 
-export interface CompactorOptions extends RebuilderOptions {
+export interface CompactorOptions extends RebuilderOptions, Pick<ServiceParts, 'usage' | 'clock' | 'log'> {
   readonly disks: Disks;
-  readonly usage: Usage;
-  readonly clock: Clock;
-  readonly log: Log;
 }
 
 /** What one round moved. */

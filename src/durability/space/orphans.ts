@@ -9,9 +9,8 @@
  * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs it after a start,
  * and it first makes the index durable.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../jobs/parts.js';
 import type { Location } from '../../base/data/location.js';
-import type { Log } from '../../base/log.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
@@ -29,13 +28,10 @@ export interface StrandedReport {
   readonly freedBytes: number;
 }
 
-export interface StrandedOptions {
-  readonly index: IndexStore;
+export interface StrandedOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
   readonly storage: Pick<Storage, 'scan' | 'current' | 'inspect' | 'freeRecord'>;
   readonly namespace: Pick<PoolNamespace, 'moved'>;
   readonly diskSet: Pick<DiskSet, 'disk'>;
-  readonly clock: Clock;
-  readonly log: Log;
   /** By default, all segments are searched. */
   readonly filter?: SegmentFilter | undefined;
   /** Polled between records. The search ends early when it returns true. */

@@ -1,4 +1,5 @@
 /** What the parts of one restore share: the snapshot's rows, the pace of the transactions, the counts and the reports. */
+import type { NamespaceParts } from '../../namespace/parts.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -7,12 +8,10 @@ import type { Buckets } from '../../namespace/api/object-store.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
 import type { Omission, RestoreOptions, Snapshot } from '../../namespace/api/snapshots.js';
 import type { LockedFiles } from '../../namespace/files/locked-files.js';
-import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import type { Locker } from '../../objects/locks/locker.js';
 import type { KeyTree } from '../../objects/key-tree.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import type { Directories } from '../../namespace/tree/directories.js';
 import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
 import { InodeCopier, type CopierParts, type Cursor } from './inode-copier.js';
@@ -20,9 +19,7 @@ import { restoreAccess, type Limits } from '../../namespace/tree/restored-access
 import { SavedState } from './saved-state.js';
 import { checkLive, type SnapshotFilesOptions } from './snapshot-tree.js';
 
-export interface RestoreParts extends CopierParts, SnapshotFilesOptions {
-  readonly activeInodes: ActiveInodes;
-  readonly directories: Directories;
+export interface RestoreParts extends CopierParts, SnapshotFilesOptions, Pick<NamespaceParts, 'activeInodes' | 'directories' | 'stopped'> {
   readonly changes: ObjectChanges;
   readonly buckets: Buckets;
   readonly keyTree: KeyTree;
@@ -31,7 +28,6 @@ export interface RestoreParts extends CopierParts, SnapshotFilesOptions {
   readonly lockedFiles: Pick<LockedFiles, 'needsFlush'>;
   readonly writeBack: Pick<WriteBack, 'room'>;
   readonly clock: Pick<Clock, 'yield'>;
-  readonly stopped: () => boolean;
 }
 
 export type Path = readonly string[];

@@ -4,11 +4,11 @@
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
+import type { NamespaceParts } from '../../namespace/parts.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
-import type { Pins } from '../../base/data/pins.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeBytes, decodeOrder, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
@@ -22,7 +22,7 @@ import type { Snapshot, SnapshotTree } from '../../namespace/api/snapshots.js';
 import { attributesOf } from '../../namespace/inodes/active-inode.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
 import { SNAPSHOT_CACHE_BYTES_MAX } from '../limits.js';
-import type { Fetched, Fetcher } from '../../namespace/read/fetcher.js';
+import type { Fetched } from '../../namespace/read/fetcher.js';
 import { PieceFetcher } from '../../namespace/read/pieces.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { SavedFile, type SavedFileSource } from './saved-file.js';
@@ -32,10 +32,7 @@ const LIST_ROWS = 64;
 /** The estimated heap size of a cached file without its extents. */
 const FILE_OBJECT_BYTES = 512;
 
-export interface SnapshotFilesOptions {
-  readonly metadataStore: MetadataStore;
-  readonly fetcher: Fetcher;
-  readonly pins: Pins;
+export interface SnapshotFilesOptions extends Pick<NamespaceParts, 'metadataStore' | 'fetcher' | 'pins'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly clock: Pick<Clock, 'yield'>;
 }

@@ -6,37 +6,24 @@
  * is freed like any other (I5), once no index backup needs it (I14). A crash at any point loses and strands nothing (I10).
  */
 import { Buffer } from 'node:buffer';
+import type { CoreParts } from '../inodes/core-parts.js';
 import { must } from '../../base/assert.js';
-import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import type { Pins } from '../../base/data/pins.js';
 import { OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { encodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey, parseExtentKey } from '../../index/schema/tables.js';
-import type { Storage } from '../../storage/api/storage.js';
-import type { KeptBlobs } from '../content/kept-blobs.js';
-import type { BlobWriter } from '../content/blob-writer.js';
 import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
-import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { locationOf, type BlobUser } from './blob-users.js';
 
-export interface RewriterOptions {
-  readonly metadataStore: MetadataStore;
-  readonly storage: Storage;
-  readonly writer: BlobWriter;
-  readonly kept: KeptBlobs;
-  readonly activeInodes: ActiveInodes;
-  readonly pins: Pins;
-  readonly clock: Clock;
-  readonly epoch: number;
-  readonly newWriteBackId: () => number;
-}
+export type RewriterOptions = Pick<
+  CoreParts,
+  'metadataStore' | 'storage' | 'writer' | 'kept' | 'activeInodes' | 'pins' | 'clock' | 'epoch' | 'newWriteBackId'
+>;
 
 /** The extents of one old blob that move together. */
 export interface Source {

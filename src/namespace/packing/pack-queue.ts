@@ -2,17 +2,13 @@
  * The packer's queue: the files that have a row in the packable table, and the search for their inline extents. Only the packer calls it,
  * one round at a time.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { CoreParts } from '../inodes/core-parts.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { Storage } from '../../storage/api/storage.js';
 import type { Range, Row } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { extentKey, extentRange, packableKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
-import type { Space } from '../content/space.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { classOfExtent } from './extent-class.js';
 import { packedRow, type Packed } from './pack-store.js';
 import type { SmallExtents } from './small-extents.js';
@@ -39,12 +35,7 @@ function packable(row: Row): Inline | undefined {
   return extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? { row, data: extent.data } : undefined;
 }
 
-export interface PackQueueOptions {
-  readonly metadataStore: MetadataStore;
-  readonly storage: Storage;
-  readonly space: Space;
-  readonly activeInodes: ActiveInodes;
-  readonly clock: Clock;
+export interface PackQueueOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'space' | 'activeInodes' | 'clock'> {
   /** Called when a search skips a file that is about to change, so that a later round looks at it again. */
   readonly onSkipped: () => void;
 }

@@ -6,18 +6,14 @@
  * Unless the caller allows it, a blob that lacks shards is dropped, so moved data is never less protected than before. File contents and
  * sizes never change, and a crash at any point loses and strands nothing.
  */
+import type { CoreParts } from '../inodes/core-parts.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
-import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { encodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey, packableKey, parseExtentKey } from '../../index/schema/tables.js';
-import type { KeptBlobs } from '../content/kept-blobs.js';
-import type { BlobWriter } from '../content/blob-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { classOfExtent } from './extent-class.js';
 import { dropStagedBlobs, stageBlob } from '../content/staged-blobs.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
@@ -55,14 +51,10 @@ interface Piece {
   readonly blobOffset: number;
 }
 
-export interface PackStoreOptions {
-  readonly metadataStore: MetadataStore;
-  readonly writer: BlobWriter;
-  readonly kept: KeptBlobs;
-  readonly activeInodes: ActiveInodes;
-  readonly clock: Clock;
-  readonly epoch: number;
-  readonly newWriteBackId: () => number;
+export interface PackStoreOptions extends Pick<
+  CoreParts,
+  'metadataStore' | 'writer' | 'kept' | 'activeInodes' | 'clock' | 'epoch' | 'newWriteBackId'
+> {
   /** Called when an extent of this inode that was found in the index has been packed. */
   readonly onPacked: (ino: number) => void;
 }

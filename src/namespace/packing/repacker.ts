@@ -4,24 +4,20 @@
  * change, and an extent that changes meanwhile is left alone.
  */
 import { Buffer } from 'node:buffer';
-import type { Clock } from '../../base/async/clock.js';
+import type { CoreParts } from '../inodes/core-parts.js';
 import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { contentBytesOf } from '../../base/data/location.js';
-import type { Pins } from '../../base/data/pins.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { compareKeys, keyAfter } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { extentKey, extentRange, tableRange, TABLES } from '../../index/schema/tables.js';
-import type { Storage } from '../../storage/api/storage.js';
 import { extentOfRow } from '../content/content.js';
 import { usesOf } from '../content/kept-blobs.js';
 import { Fragments, type FragmentedFile } from './fragments.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import { packedRow, type Packed, type PackStore } from './pack-store.js';
-import type { Space } from '../content/space.js';
 import {
   CONVERT_EXTENTS_MAX,
   DEFRAGMENTED_BYTES_MAX,
@@ -38,15 +34,9 @@ import { sourceOf, type BlobRewriter, type Source } from './blob-rewriter.js';
 import { blobUserOf, locationOf, type BlobUser } from './blob-users.js';
 import { SparsePacks, type SparsePack } from './sparse-packs.js';
 
-export interface RepackerOptions {
-  readonly metadataStore: MetadataStore;
-  readonly storage: Storage;
+export interface RepackerOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'stopped'> {
   readonly packs: PackStore;
   readonly rewriter: BlobRewriter;
-  readonly space: Space;
-  readonly pins: Pins;
-  readonly clock: Clock;
-  readonly stopped: () => boolean;
   /** Called between two steps. */
   readonly between: () => Promise<void>;
 }

@@ -6,26 +6,22 @@
  * An object may have no writer, because the pool did not record writers yet, or because it was migrated into a bucket without an owner. The
  * count for an S3 user makes that user the writer of such objects in the user's own buckets.
  */
+import type { CoreParts } from '../inodes/core-parts.js';
 import type { Clock } from '../../base/async/clock.js';
 import { orElse, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { changedInode, decodeInode, hasName, type InodeRow } from '../../index/schema/inode-row.js';
 import { isOwnerId, type OwnerId } from '../../index/schema/quota-row.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { charged, isCounted, isCounting, ownersOf } from '../transactions/owner-quotas.js';
 import { limitOf, type QuotaLimits } from './quota-keeper.js';
 
-export interface OwnerQuotaKeeperOptions {
-  readonly metadataStore: MetadataStore;
+export interface OwnerQuotaKeeperOptions extends Pick<CoreParts, 'metadataStore' | 'tasks' | 'stopped'> {
   readonly clock: Pick<Clock, 'yield'>;
-  readonly tasks: Supervisor;
-  readonly stopped: () => boolean;
   /** Runs a transaction that needs the feature `owner-quotas`, and waits until it is durable. */
   readonly transact: <T>(body: (change: MetadataTransaction) => Promise<T>) => Promise<T>;
 }

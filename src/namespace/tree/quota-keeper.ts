@@ -9,10 +9,10 @@
  *   set ──▶ counting ──every directory below was walked──▶ active ──clear, or the directory goes──▶ clearing ──no inode is marked any more──▶ (gone)
  *               └──────────────────────────────clear───────────────────────────────────────────────────▲
  */
+import type { CoreParts } from '../inodes/core-parts.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Row } from '../../index/api/index-store.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
@@ -34,7 +34,6 @@ import { refuse } from '../../base/errors.js';
 import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { directory } from './directories.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { QUOTAS_MAX } from '../limits.js';
@@ -45,11 +44,8 @@ export interface QuotaLimits {
   readonly bytesMax?: number | null | undefined;
 }
 
-export interface QuotaKeeperOptions {
-  readonly metadataStore: MetadataStore;
+export interface QuotaKeeperOptions extends Pick<CoreParts, 'metadataStore' | 'tasks' | 'stopped'> {
   readonly clock: Pick<Clock, 'yield'>;
-  readonly tasks: Supervisor;
-  readonly stopped: () => boolean;
   /** Assigns the parts of multipart uploads to their quotas. It follows all counting, and each start of the pool. */
   readonly assignParts: () => Promise<void>;
 }

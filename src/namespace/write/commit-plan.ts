@@ -3,15 +3,14 @@
  * the extents that the transaction has to write. It writes no extent itself.
  */
 import { Buffer } from 'node:buffer';
+import type { CoreParts } from '../inodes/core-parts.js';
 import { assert } from '../../base/assert.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { allSettled, asOperatingError } from '../../base/errors.js';
 import { COMMIT_INLINE_BYTES_MAX } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import type { Storage, StoredBlob } from '../../storage/api/storage.js';
-import type { BlobWriter } from '../content/blob-writer.js';
+import type { StoredBlob } from '../../storage/api/storage.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import type { ChunkMemory } from '../inodes/memory.js';
 import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
 
 /** Adjacent dirty bytes in one window. */
@@ -39,11 +38,7 @@ function packable(bytes: number): number {
   return bytes > PACK_EXTENT_BYTES_MIN ? bytes : 0;
 }
 
-export interface CommitPlannerOptions {
-  readonly storage: Storage;
-  readonly writer: BlobWriter;
-  readonly memory: ChunkMemory;
-}
+export type CommitPlannerOptions = Pick<CoreParts, 'storage' | 'writer' | 'memory'>;
 
 export class CommitPlanner {
   readonly #options: CommitPlannerOptions;

@@ -8,6 +8,7 @@
  *   frozen ───────all data stored────────▶ prepared ──transaction──▶ committed
  *      └────────────any failure──────────────┴──▶ poisoned
  */
+import type { CoreParts } from '../inodes/core-parts.js';
 import { assert, must } from '../../base/assert.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { asOperatingError } from '../../base/errors.js';
@@ -19,15 +20,11 @@ import { sliceExtent } from '../../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { packableKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import type { Storage } from '../../storage/api/storage.js';
-import type { BlobWriter } from '../content/blob-writer.js';
 import { isPackable } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { clearRange, dropContent, putExtent, type Step as Cleared, cutStep } from '../content/content.js';
 import type { FreshExtent, FreshFile } from '../packing/fresh-files.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
-import type { ChunkMemory } from '../inodes/memory.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { withWriteBuffer } from '../inodes/active-inode.js';
 import { abortWriteBack, dropStagedBlobs } from '../content/staged-blobs.js';
@@ -73,14 +70,10 @@ interface Step {
   inline: number[];
 }
 
-export interface CommitterOptions {
-  readonly metadataStore: MetadataStore;
+export interface CommitterOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'writer' | 'memory'> {
   /** Used to yield between the steps of a long commit. */
   readonly clock: Pick<Clock, 'yield'>;
-  readonly storage: Storage;
-  readonly writer: BlobWriter;
   readonly writeBack: WriteBack;
-  readonly memory: ChunkMemory;
   readonly unsaved: Unsaved;
   /** Called as an `onCommit` effect with the inline bytes that could be packed. `file` is set if they are all that the file has. */
   readonly onPackable: (bytes: number, file?: FreshFile) => void;

@@ -9,28 +9,24 @@
  *                └──────────────────commit──────────────────▶ extents
  */
 import { Buffer } from 'node:buffer';
+import type { CoreParts } from '../inodes/core-parts.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { makeBlobId } from '../../base/data/ids.js';
-import type { Clock, Time } from '../../base/async/clock.js';
+import type { Time } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { must } from '../../base/assert.js';
 import { NumberMap } from '../../base/data/number-map.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
-import type { Log } from '../../base/log.js';
 import { classOf } from '../../index/schema/class-rows.js';
-import type { BlobWriter } from '../content/blob-writer.js';
 import { WriteBuffer } from '../inodes/write-buffer.js';
 import { StaleSizes } from './stale-sizes.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Chunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
 import type { Caller, Ino } from '../api/namespace.js';
 import { dateWriteBuffer, type GivenTimes, type ActiveInode, type OpenFile, attributesOf } from '../inodes/active-inode.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
-import type { Space } from '../content/space.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
 import type { Unsaved } from '../inodes/unsaved.js';
 import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
@@ -41,15 +37,10 @@ import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
  */
 export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
 
-export interface WriteBackOptions {
-  readonly metadataStore: MetadataStore;
-  readonly writer: BlobWriter;
-  readonly memory: ChunkMemory;
-  readonly space: Space;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly epoch: number;
-  readonly tasks: Supervisor;
+export interface WriteBackOptions extends Pick<
+  CoreParts,
+  'metadataStore' | 'writer' | 'memory' | 'space' | 'clock' | 'log' | 'epoch' | 'tasks'
+> {
   readonly onInvalidate: (ino: Ino) => void;
   readonly unsaved: Unsaved;
 }

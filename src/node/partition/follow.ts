@@ -1,12 +1,11 @@
 /** Follows a partition's log into the working replica that the partition's daemon opens when this node takes the lead. */
 import { join } from 'node:path';
+import type { NodeParts } from './node-parts.js';
 import { must } from '../../base/assert.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
-import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { Follower } from '../../cluster/log/follower.js';
 import { logPoint } from '../../cluster/log/layout.js';
@@ -20,15 +19,11 @@ import type { PoolDefinition } from '../../config/pool-definition.js';
 import { compareAdvance } from '../../quorum/api/point.js';
 import { SeenFile } from './seen-file.js';
 
-export interface PartitionOnNode {
-  readonly folders: Folders;
-  readonly definition: PoolDefinition;
+export interface PartitionOnNode extends Pick<NodeParts, 'folders' | 'definition' | 'kv' | 'log'> {
   /** The default is the definition's field `cluster`. */
   readonly place?: { readonly name: string; readonly partition: number };
-  readonly kv: KeyValueStore;
   /** The partition's own keys. */
   readonly keys: PoolKeys | undefined;
-  readonly log: Log;
   /** The default connects to S3. */
   readonly connect?: ConnectStore | undefined;
 }

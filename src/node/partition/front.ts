@@ -2,6 +2,7 @@
  * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
  * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
  */
+import type { NodeParts } from './node-parts.js';
 import type { RestOfCluster } from '../../admin/api/host.js';
 import type { AnyRequest, Asked } from '../../admin/api/operation.js';
 import { ControlClient } from '../../admin/socket/control-client.js';
@@ -11,8 +12,6 @@ import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
-import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { FileServer } from '../../cluster/files/file-server.js';
@@ -25,7 +24,6 @@ import { introduceIfNew, type Templates } from '../../cluster/partitions/new-par
 import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
 import { followUsage, ownUsage, type PartitionUsage } from '../../cluster/partitions/shared-usage.js';
-import type { Peers } from '../../cluster/peers/peers.js';
 import { AccountNotices } from '../../cluster/registry/account-notices.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
 import { ConnectionPool } from '../../cluster/routing/connection-pool.js';
@@ -48,10 +46,8 @@ import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/ran
 import { backupScopes } from '../../backup/definitions.js';
 import { LenderStores } from './lender-stores.js';
 
-export interface PartitionFrontOptions {
+export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 'log'> {
   readonly leadership: Leadership;
-  readonly kv: KeyValueStore;
-  readonly peers: Peers;
   /** The master key of partition 0, if the cluster is encrypted. */
   readonly masterKey?: Uint8Array | undefined;
   /** Returns the path of the Unix socket on which this daemon offers a service. */
@@ -62,7 +58,6 @@ export interface PartitionFrontOptions {
   readonly nodeSocket: (partition: number) => string;
   readonly shared?: SharedWithLeader;
   readonly refusal?: PartitionServing['refusal'];
-  readonly log: Log;
 }
 
 /** The open partition. */

@@ -1,13 +1,12 @@
 /** What a node tells the others about itself: the audit logs and the events of the partitions that it leads or has led. */
+import type { NodeParts } from '../partition/node-parts.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { exists } from '../../base/owned-files.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
-import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
-import type { ClusterSettings } from '../../config/cluster-settings.js';
-import { poolPaths, type Folders } from '../../config/folders.js';
+import { poolPaths } from '../../config/folders.js';
 import { findDefinition, readDefinition } from '../../config/pool-definition.js';
 import { deliveryReport } from '../../monitoring/alerts/dispatcher.js';
 import type { Receiver } from '../../monitoring/alerts/receivers.js';
@@ -23,11 +22,8 @@ import { partitionKeys } from '../partition/partition-keys.js';
 /** Unlike the other services, a node offers this one whatever it leads. */
 export const RECORDS_SERVICE = 'records';
 
-export interface RecordsOptions {
-  readonly folders: Folders;
-  readonly cluster: ClusterSettings;
+export interface RecordsOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'view'> {
   readonly keys: PoolKeys | undefined;
-  readonly view: WatchedCluster;
 }
 
 export interface Records {

@@ -1,8 +1,8 @@
 /** The outbox of one pool. It installs the hook that raises events, and runs the sweep that raises the delayed ones. */
+import type { NamespaceParts } from '../../namespace/parts.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
-import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Cancel } from '../../base/async/clock.js';
 import { asOperatingError, type OperatingError, refuse } from '../../base/errors.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { replicationKey, type TargetRow } from '../../index/schema/outbox-rows.js';
 import { toMs } from '../../namespace/api/locks.js';
@@ -17,13 +17,11 @@ import {
   type ReplicationStatus,
   rulesOf,
 } from '../../namespace/api/outbox.js';
-import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import type { BucketStore } from '../bucket-store.js';
 import type { BucketAt } from '../key-places.js';
 import { toBytes } from '../keys.js';
 import type { ObjectChanges } from '../object-changes.js';
 import type { KeyReports } from '../../namespace/transactions/key-reports.js';
-import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Emitter, type Listener, readReplication } from './emitter.js';
 import { raiseFileEvents } from './file-events.js';
@@ -34,12 +32,7 @@ import { TargetQueues } from './target-queues.js';
 import { Walks } from './walks.js';
 import { WrittenFiles } from './written-files.js';
 
-export interface PoolOutboxOptions {
-  readonly metadataStore: MetadataStore;
-  readonly activeInodes: ActiveInodes;
-  readonly clock: Clock;
-  readonly tasks: Supervisor;
-  readonly stopped: () => boolean;
+export interface PoolOutboxOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'clock' | 'tasks' | 'stopped'> {
   /** The object store is created after the outbox. */
   readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };
 }

@@ -1,27 +1,16 @@
 /** What the lending and the borrowing side of a partition share: their dependencies, and the link to the other partitions. */
+import type { NamespaceParts } from '../../namespace/parts.js';
 import { allEnded } from '../../base/async/in-parallel.js';
-import type { Clock } from '../../base/async/clock.js';
-import type { Pins } from '../../base/data/pins.js';
 import { OperatingError } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
-import type { Storage } from '../../storage/api/storage.js';
 import type { LoanCall, LoanPeers } from '../../namespace/api/loans.js';
-import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
-export interface LoanParts {
-  readonly metadataStore: MetadataStore;
-  readonly storage: Storage;
-  readonly pins: Pins;
+export interface LoanParts extends Pick<
+  NamespaceParts,
+  'metadataStore' | 'storage' | 'pins' | 'clock' | 'tasks' | 'log' | 'stopped' | 'epoch' | 'newWriteBackId'
+> {
   readonly changes: { first(feature: 'loans', body: () => Promise<void>): Promise<void> };
   readonly classes: { recordStandard(): Promise<void> };
-  readonly clock: Clock;
-  readonly tasks: Supervisor;
-  readonly log: Log;
   readonly readOnly: boolean;
-  readonly stopped: () => boolean;
-  readonly epoch: number;
-  readonly newWriteBackId: () => number;
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;
 }

@@ -1,39 +1,31 @@
 /** What the files of this folder share: their view of the namespace, and their kind of transaction. */
+import type { NamespaceParts } from '../../namespace/parts.js';
 import { must } from '../../base/assert.js';
-import type { Clock, Time } from '../../base/async/clock.js';
+import type { Time } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { GIVEN_UP, type Extent } from '../../index/schema/extent-row.js';
 import type { Borrowed } from '../../namespace/api/loans.js';
 import type { ClassNames } from '../../namespace/api/object-store.js';
-import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
 import type { PoolLoans } from '../loans/pool-loans.js';
 import type { PoolObjects } from '../../objects/pool-objects.js';
 import type { PoolOutbox } from '../../objects/outbox/pool-outbox.js';
-import type { Packer } from '../../namespace/packing/packer.js';
 import type { PoolSnapshots } from '../../history/snapshots/pool-snapshots.js';
 import { exemptFromLocks } from '../../namespace/transactions/lock-changes.js';
-import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
-import type { Xattrs } from '../../namespace/tree/xattrs.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
 
-export interface RangeParts {
-  readonly metadataStore: MetadataStore;
-  readonly activeInodes: ActiveInodes;
+export interface RangeParts extends Pick<
+  NamespaceParts,
+  'metadataStore' | 'activeInodes' | 'packer' | 'xattrs' | 'tasks' | 'clock' | 'epoch'
+> {
   readonly objects: PoolObjects;
   readonly outbox: PoolOutbox;
   readonly loans: PoolLoans;
   readonly quotas: QuotaKeeper;
   readonly snapshots: Pick<PoolSnapshots, 'create' | 'get'>;
-  readonly packer: Packer;
-  readonly xattrs: Xattrs;
   readonly writeBack: Pick<WriteBack, 'room'>;
-  readonly tasks: Supervisor;
-  readonly clock: Clock;
-  readonly epoch: number;
 }
 
 /** A move changes nothing that a client sees. Its transactions keep no version and raise no event, and no lock or quota refuses them. */

@@ -2,18 +2,14 @@
  * Runs the check of an open pool as a job. The findings stay in memory until the next check, with the paths of the affected files, and the
  * command fetches them a page at a time. Repairs are allowed only while the pool is open without a mount and without services.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { OperatingError } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } from '../../durability/check/check.js';
 import type { Finding, FindingCode } from '../../durability/check/finding.js';
 import type { JobContext, JobKind, JobOptions } from '../../durability/jobs/job.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import type { MetadataReport } from '../../durability/metadata/report.js';
-import type { DiskSet } from '../../disk/disk-set.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import type { Storage } from '../../storage/api/storage.js';
 import { namedFilesOfBlobs } from './blob-paths.js';
 import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
 import { pathsByInode } from './inode-paths.js';
@@ -63,14 +59,9 @@ const PHASES: Readonly<Record<CheckPhase, string>> = {
   records: 'records on the disks',
 };
 
-export interface CheckJobOptions {
-  readonly index: IndexStore;
-  readonly storage: Storage;
+export interface CheckJobOptions extends Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'loans'>;
-  readonly diskSet: DiskSet;
   readonly metadata: Pick<MetadataAudit, 'run'>;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Writes an index backup. It is called before repairs. */
   readonly backUp: () => Promise<unknown>;
   /** The pool has no services and no writers, so repairs are allowed. */

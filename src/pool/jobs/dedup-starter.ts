@@ -2,27 +2,22 @@
  * Starts the dedup job in idle time, if the setting asks for that and the pool has new data. In a pool that was ever deduplicated, it also
  * counts the saving again when the amount of data has changed.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { Pace } from '../../durability/jobs/pace.js';
 import { PACE_SHARE } from '../../durability/limits.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 
-export interface DedupStarterOptions {
-  readonly index: IndexStore;
+export interface DedupStarterOptions extends Pick<ServiceParts, 'index' | 'clock' | 'tasks'> {
   readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity' | 'gate'>;
   readonly storage: Pick<Storage, 'nextBlob' | 'storesInFull'>;
   readonly jobs: JobRunner;
   readonly settings: () => { readonly dedup: boolean };
-  readonly clock: Clock;
-  readonly tasks: Supervisor;
 }
 
 export class DedupStarter {

@@ -5,10 +5,10 @@
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -27,19 +27,15 @@ import {
 import { undecidedEpoch } from '../../durability/space/older-index.js';
 import type { ExportAbout } from '../../index/export-format.js';
 import { exportRows } from '../../index/export.js';
-import type { IndexStore, IndexView } from '../../index/api/index-store.js';
+import type { IndexView } from '../../index/api/index-store.js';
 import type { KeptBlobs } from '../../namespace/content/kept-blobs.js';
 import { renameDurably } from '../../config/folders.js';
 import type { JobRunner } from './jobs.js';
 import type { Settings } from '../../config/settings.js';
 import { BACKUP_POLL_MS } from '../limits.js';
 
-export interface BackupJobsOptions {
-  readonly index: IndexStore;
+export interface BackupJobsOptions extends Pick<ServiceParts, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
-  readonly diskSet: DiskSet;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Encrypts the backups and exports of an encrypted pool. */
   readonly cipher?: MessageCipher | undefined;
   readonly settings: () => Pick<Settings, 'snapshotIntervalMs' | 'snapshotKeep'>;

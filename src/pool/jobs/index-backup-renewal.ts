@@ -5,13 +5,10 @@
  * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a conversion, while a
  * disk is missing or leaving, and when their space is needed.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
@@ -27,15 +24,11 @@ import {
 import { indexGroup } from '../members/index-protection.js';
 import type { BackupJobs } from './index-backup-job.js';
 
-export interface RenewalOptions {
+export interface RenewalOptions extends Pick<ServiceParts, 'diskSet' | 'tasks' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'kept' | 'space'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
   readonly index: Pick<IndexStore, 'get'>;
-  readonly diskSet: DiskSet;
-  readonly tasks: Supervisor;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly onReleased: () => void;
 }
 

@@ -12,13 +12,12 @@
  *
  * Each open pool has one runner, which is stopped before the layers below it are closed.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import type { TaskStatus } from '../../base/tasks/task.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
 import { Progress, type Job, type JobRun } from '../../durability/jobs/progress.js';
-import { type IndexStore, readOnlyError } from '../../index/api/index-store.js';
+import { readOnlyError } from '../../index/api/index-store.js';
 import { JOB_OPTIONS_LENGTH_MAX, JOB_SAVE_INTERVAL_MS } from '../limits.js';
 import { JobStore } from './job-store.js';
 import { JobQueue } from './job-queue.js';
@@ -53,10 +52,7 @@ interface Run {
   passing: Promise<void> | undefined;
 }
 
-export interface JobRunnerOptions {
-  readonly index: IndexStore;
-  readonly clock: Clock;
-  readonly log: Log;
+export interface JobRunnerOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
   /** The pool was opened read-only, so no job that writes may start. */
   readonly readOnly: boolean;
 }

@@ -3,13 +3,11 @@
  * find, start heal, drain and conversions as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
-import type { Clock } from '../../base/async/clock.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { Mutex } from '../../base/async/mutex.js';
 import type { BlobId } from '../../base/data/ids.js';
-import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { Collector } from '../../durability/space/collector.js';
 import { Drain } from '../../durability/repair/drain.js';
@@ -24,12 +22,11 @@ import { SearchScope } from '../../durability/space/search-scope.js';
 import { Rebalance } from '../../durability/repair/rebalance.js';
 import { Scrub } from '../../durability/scrub/scrub.js';
 import { recordEndangered } from '../../durability/survey/survey.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { ReadableReplica } from '../../index/kv/readable-replica.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { ExternalLog } from '../../quorum/api/quorum-log.js';
-import type { DamageReport, SegmentFilter, Storage } from '../../storage/api/storage.js';
+import type { DamageReport, SegmentFilter } from '../../storage/api/storage.js';
 import { IndexBackupRenewal, type RenewalOptions } from './index-backup-renewal.js';
 import { pathsOfBlobs } from './blob-paths.js';
 import { ConversionStarter } from './conversion-starter.js';
@@ -57,19 +54,15 @@ const DAMAGED_BLOBS_MAX = 4096;
 /** The errors that concern one record, such as a bad sector. Other errors concern the whole disk, and take it offline. */
 const BAD_RECORD: ReadonlySet<string> = new Set(['EBADMSG', 'ENODATA', 'EIO']);
 
-export interface ServicesOptions extends Pick<RenewalOptions, 'backups'> {
+export interface ServicesOptions
+  extends Pick<RenewalOptions, 'backups'>, Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly external: Pick<ExternalLog, 'renewCheckpoint' | 'trouble'> | undefined;
-  readonly index: IndexStore;
   readonly working: Pick<ReadableReplica, 'trouble'>;
-  readonly storage: Storage;
   readonly namespace: PoolNamespace;
-  readonly diskSet: DiskSet;
   readonly jobs: JobRunner;
   readonly metadata: MetadataAudit;
   /** Only a partition of a cluster has it. */
   readonly passes?: LastPasses | undefined;
-  readonly clock: Clock;
-  readonly log: Log;
   readonly settings: DedupStarterOptions['settings'];
   readonly epoch: number;
   /** The last session did not end cleanly. */

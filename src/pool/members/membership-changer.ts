@@ -10,20 +10,18 @@
  * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is created with the pool, and
  * stopped before the log closes.
  */
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { must } from '../../base/assert.js';
-import type { Clock, Random } from '../../base/async/clock.js';
+import type { Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
-import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Code } from '../../base/values/code.js';
-import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
+import { takesWrites, type SetMember } from '../../disk/disk-set.js';
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
 import type { PoolClasses } from '../../rewriting/classes/pool-classes.js';
 import { changeMembers } from '../../quorum/change-membership.js';
@@ -33,15 +31,10 @@ import { disksOfClass, refuseShortage, usesDisk } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextVoterStep, type Chooses } from './voter-placement.js';
 
-export interface MembershipChangerOptions {
+export interface MembershipChangerOptions extends Pick<ServiceParts, 'diskSet' | 'tasks' | 'clock' | 'log' | 'index'> {
   readonly quorum: QuorumLog;
-  readonly diskSet: DiskSet;
-  readonly tasks: Supervisor;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
   readonly classes: Pick<PoolClasses, 'defined' | 'setGroup' | 'define' | 'recordStandard'>;
-  readonly index: IndexStore;
   /** Returns whether any blob has a shard on this disk. */
   readonly namesDisk: (disk: DiskNumber) => Promise<boolean>;
   /** Returns the number of blobs that could not be read without this disk. */

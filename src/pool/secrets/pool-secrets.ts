@@ -7,18 +7,16 @@
  * index backup and export stays readable.
  */
 import { Buffer } from 'node:buffer';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
 import { seal, unseal } from '../../base/crypto/sealed.js';
 import { SEALED_MARK, type Sealer, type StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { DiskSet } from '../../disk/disk-set.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
-import type { IndexStore } from '../../index/api/index-store.js';
 import { encodeSetting, featureKey, plainRemnantsKey, secretKeyKey } from '../../index/schema/pool-rows.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { SECRETS_POLL_MS } from '../limits.js';
@@ -32,10 +30,8 @@ const LOST = 'the key that protects the stored secrets of this pool cannot be fo
 const LOST_HINT =
   "It needs two of the pool's disks, or one and the file POOL_ID.share of the old machine. Bring them back and restart the pool, or enter the secret again.";
 
-export interface PoolSecretsOptions {
-  readonly index: IndexStore;
+export interface PoolSecretsOptions extends Pick<ServiceParts, 'index' | 'diskSet' | 'log'> {
   readonly quorum: Pick<QuorumLog, 'writable' | 'external' | 'purge'>;
-  readonly diskSet: DiskSet;
   readonly features: { require(features: readonly OptionalFeature[]): Promise<void> };
   readonly environment: {
     readonly clock: Clock;
@@ -43,7 +39,6 @@ export interface PoolSecretsOptions {
     readonly machineShare?: ShareFile | undefined;
     readonly nodes?: { know(feature: OptionalFeature): Promise<boolean>; check(feature: OptionalFeature): Promise<void> } | undefined;
   };
-  readonly log: Log;
 }
 
 export class PoolSecrets implements StoredSecrets {

@@ -1,4 +1,5 @@
 /** `ostraka backup list`: shows the backups and mirrors of a pool, or the points in time at a destination. */
+import { allItems } from '../../../admin/paging.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
 import { backupWarnings } from '../../../monitoring/api/copies-text.js';
@@ -72,19 +73,7 @@ async function pointsAt(session: Session, address: string, file: string | undefi
 }
 
 function pointsOf(session: Session, name: string): Promise<PointReport[]> {
-  return session.read(async (client) => {
-    const points: PointReport[] = [];
-    for (let from: number | null = 0; from !== null;) {
-      const page: { readonly items: readonly PointReport[]; readonly next: number | null } = await client.request({
-        verb: 'backup-points',
-        name,
-        from,
-      });
-      points.push(...page.items);
-      from = page.next;
-    }
-    return points;
-  });
+  return session.read((client) => allItems(0, (from) => client.request({ verb: 'backup-points', name, from })));
 }
 
 export const list = remoteCommand('list', "list a pool's backups and mirrors, or the points in time of one backup", {

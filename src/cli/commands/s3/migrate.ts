@@ -1,4 +1,5 @@
 /** `ostraka migrate`: starts, follows and reports the copying of buckets from another S3 server. */
+import { allPages } from '../../../admin/paging.js';
 import type { Client, ControlRequest } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { readAuthorities } from '../../../base/crypto/authorities.js';
@@ -33,13 +34,8 @@ const sum = (runs: readonly Migration[], field: (run: Migration) => number | nul
   runs.reduce((total, run) => total + (field(run) ?? 0), 0);
 
 async function lastRuns(client: Client, buckets: readonly string[] | undefined): Promise<Migration[]> {
-  const [runs, wanted] = [new Array<Migration>(), buckets && new Set(buckets)];
-  for (let after: string | null = ''; after !== null;) {
-    const page: { items: readonly Migration[]; next: string | null } = await client.request({ verb: 'migrate-list', after });
-    runs.push(...page.items.filter(({ bucket }) => wanted?.has(bucket) !== false));
-    after = page.next;
-  }
-  return runs;
+  const wanted = buckets && new Set(buckets);
+  return (await allPages(client, 'migrate-list')).filter(({ bucket }) => wanted?.has(bucket) !== false);
 }
 
 async function watched(client: Client, output: Output, buckets: readonly string[] | undefined): Promise<Migration[]> {

@@ -2,6 +2,7 @@
  * A queue of inodes whose kernel caches are out of date. Each notification occupies a thread that may wait for the kernel, which may in
  * turn wait for us. Only a few therefore run at once, and repeated requests for one inode are merged.
  */
+import { Condition } from '../../../base/async/waiting.js';
 
 /** The most notifications in flight. */
 const IN_FLIGHT_MAX = 4;
@@ -11,7 +12,7 @@ export class Invalidations {
   /** In order of arrival. The number of open inodes bounds its size. */
   readonly #waiting = new Set<number>();
   readonly #running = new Set<number>();
-  #idle: (() => void)[] = [];
+  readonly #idle = new Condition();
 
   /** @param send never rejects */
   constructor(send: (ino: number) => Promise<void>) {
@@ -26,7 +27,7 @@ export class Invalidations {
   /** Resolves when no invalidation is queued or running. */
   idle(): Promise<void> {
     if (this.#waiting.size + this.#running.size === 0) return Promise.resolve();
-    return new Promise((resolve) => this.#idle.push(resolve));
+    return this.#idle.wait();
   }
 
   #next(): void {
@@ -42,6 +43,6 @@ export class Invalidations {
       });
     }
     if (this.#waiting.size + this.#running.size > 0) return;
-    for (const resolve of this.#idle.splice(0)) resolve();
+    this.#idle.notify();
   }
 }

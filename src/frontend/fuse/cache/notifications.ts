@@ -3,6 +3,7 @@
  * needs us. Each notification therefore waits in its own thread, and requests must be served in the meantime.
  */
 import type { Buffer } from 'node:buffer';
+import { Condition } from '../../../base/async/waiting.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoNumber } from '../../../base/errors.js';
 
@@ -20,8 +21,8 @@ export class Notifications {
   #errors = 0;
   /** Its waiters are bounded by the requests and invalidations in progress. */
   readonly #threads = new Semaphore(IN_FLIGHT_MAX);
-  #begun: (() => void)[] = [];
-  #idle: (() => void)[] = [];
+  readonly #begun = new Condition();
+  readonly #idle = new Condition();
 
   /** @param send resolves to an errno or 0 */
   constructor(send: (message: Buffer) => Promise<number>) {
@@ -35,7 +36,7 @@ export class Notifications {
 
   /** Resolves to 0 if the kernel accepted the message, or to an errno. EAGAIN means that no process was available to send it. */
   async send(message: Buffer): Promise<number> {
-    for (const resolve of this.#begun.splice(0)) resolve();
+    this.#begun.notify();
     this.#underWay++;
     try {
       const errno = await this.#threads.run(() => this.#send(message));
@@ -43,17 +44,17 @@ export class Notifications {
       return errno;
     } finally {
       this.#underWay--;
-      if (this.#underWay === 0) for (const resolve of this.#idle.splice(0)) resolve();
+      if (this.#underWay === 0) this.#idle.notify();
     }
   }
 
   /** Resolves when no notification is in flight. */
   idle(): Promise<void> {
-    return this.#underWay === 0 ? Promise.resolve() : new Promise((resolve) => this.#idle.push(resolve));
+    return this.#underWay === 0 ? Promise.resolve() : this.#idle.wait();
   }
 
   /** Resolves when the next notification is about to be sent. */
   next(): Promise<void> {
-    return new Promise((resolve) => this.#begun.push(resolve));
+    return this.#begun.wait();
   }
 }
