@@ -9,11 +9,11 @@ type TaskVerb = `snapshot-${'list' | 'diff' | 'restore' | 'rollback' | 'rollback
 /** Collects the items of all pages. Each page names the position of the next one, or null. */
 export async function allItems<Position, Item>(
   first: Position,
-  fetch: (from: Position) => Promise<{ readonly items: readonly Item[]; readonly next: Position | null }>,
+  pageAt: (from: Position) => Promise<{ readonly items: readonly Item[]; readonly next: Position | null }>,
 ): Promise<Item[]> {
   const found: Item[] = [];
   for (let from: Position | null = first; from !== null;) {
-    const page = await fetch(from);
+    const page = await pageAt(from);
     found.push(...page.items);
     from = page.next;
   }

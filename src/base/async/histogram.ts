@@ -31,6 +31,22 @@ export class Histogram {
   }
 }
 
+/** The durations and failures of one kind of request. */
+export class OperationMeter extends Histogram {
+  failures = 0;
+  totalMs = 0;
+
+  done(milliseconds: number, failed: boolean): void {
+    this.add(milliseconds);
+    this.totalMs += milliseconds;
+    if (failed) this.failures++;
+  }
+
+  get stats(): Durations & Pick<OperationMeter, 'failures' | 'totalMs'> {
+    return { failures: this.failures, totalMs: this.totalMs, ...this.durations };
+  }
+}
+
 /**
  * Summarises the buckets of a histogram.
  * @param max the longest duration, in microseconds

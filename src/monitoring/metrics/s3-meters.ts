@@ -1,5 +1,5 @@
 /** Counts the requests of the S3 server as they end. The counters outlive a server that is replaced after a change of its settings. */
-import { Histogram } from '../../base/async/histogram.js';
+import { OperationMeter } from '../../base/async/histogram.js';
 import type { OperationStats } from '../../frontend/api/mount.js';
 import type { EndedRequest } from '../../frontend/s3/api/audit.js';
 import type { Load, BodyBytes } from '../../frontend/s3/api/load.js';
@@ -7,12 +7,6 @@ import type { S3Server, WorkersState } from '../../frontend/s3/api/server.js';
 
 /** The operation of a request that was refused before it was routed. */
 const UNKNOWN = 'Unknown';
-
-interface Meter {
-  readonly histogram: Histogram;
-  failures: number;
-  totalMs: number;
-}
 
 /** The counters of the S3 front end at one moment. */
 export interface S3Counters extends BodyBytes {
@@ -29,7 +23,7 @@ export interface S3Counters extends BodyBytes {
 
 export class S3Meters {
   /** The names come from the server's table of routes, and never from a client. */
-  readonly #meters = new Map<string, Meter>();
+  readonly #meters = new Map<string, OperationMeter>();
   readonly #responses = { '2xx': 0, '3xx': 0, '4xx': 0, '5xx': 0 };
   readonly #directBytes = { write: 0, read: 0 };
   #bytesIn = 0;
@@ -37,10 +31,8 @@ export class S3Meters {
 
   record({ notes: { operation = UNKNOWN, directBytes = 0 }, method, status, durationMs, bytesIn, bytesOut }: EndedRequest): void {
     let meter = this.#meters.get(operation);
-    if (meter === undefined) this.#meters.set(operation, (meter = { histogram: new Histogram(), failures: 0, totalMs: 0 }));
-    meter.histogram.add(durationMs);
-    meter.totalMs += durationMs;
-    if (status >= 500) meter.failures++;
+    if (meter === undefined) this.#meters.set(operation, (meter = new OperationMeter()));
+    meter.done(durationMs, status >= 500);
     this.#responses[status < 300 ? '2xx' : status < 400 ? '3xx' : status < 500 ? '4xx' : '5xx']++;
     this.#directBytes[method === 'GET' ? 'read' : 'write'] += directBytes;
     this.#bytesIn += bytesIn;
@@ -51,7 +43,7 @@ export class S3Meters {
   counters(server: Pick<S3Server, 'load' | 'bytesInFlight' | 'workers'> | undefined): S3Counters {
     const { bytesIn = 0, bytesOut = 0 } = server?.bytesInFlight ?? {};
     return {
-      operations: [...this.#meters].map(([operation, { histogram, ...counts }]) => ({ operation, ...counts, ...histogram.durations })),
+      operations: [...this.#meters].map(([operation, { stats }]) => ({ operation, ...stats })),
       responses: { ...this.#responses },
       bytesIn: this.#bytesIn + bytesIn,
       bytesOut: this.#bytesOut + bytesOut,

@@ -1,18 +1,12 @@
 /** Counts requests and failures for each operation, and measures the time from reading a request to answering it. */
-import { Histogram } from '../../../base/async/histogram.js';
+import { OperationMeter } from '../../../base/async/histogram.js';
 import type { Traffic, Transfers } from '../../../base/data/traffic.js';
 import type { OperationStats } from '../../api/mount.js';
 import { Opcode, opcodeName } from '../wire/protocol.js';
 
-interface Meter {
-  readonly histogram: Histogram;
-  failures: number;
-  totalMs: number;
-}
-
 export class RequestMeters {
   /** By opcode: few and small. */
-  readonly #meters = new Map<number, Meter>();
+  readonly #meters = new Map<number, OperationMeter>();
   /** The operations add the bytes that they have transferred. */
   readBytes = 0;
   writtenBytes = 0;
@@ -21,16 +15,14 @@ export class RequestMeters {
 
   done(opcode: number, milliseconds: number, failed: boolean): void {
     let meter = this.#meters.get(opcode);
-    if (meter === undefined) this.#meters.set(opcode, (meter = { histogram: new Histogram(), failures: 0, totalMs: 0 }));
-    meter.histogram.add(milliseconds);
-    meter.totalMs += milliseconds;
-    if (failed) meter.failures++;
+    if (meter === undefined) this.#meters.set(opcode, (meter = new OperationMeter()));
+    meter.done(milliseconds, failed);
   }
 
   traffic(): Traffic {
     const transfers = (opcode: number, bytes: number, more = 0): Transfers => {
       const meter = this.#meters.get(opcode);
-      return { operations: (meter?.histogram.durations.count ?? 0) + more, bytes, ms: meter?.totalMs ?? 0 };
+      return { operations: (meter?.durations.count ?? 0) + more, bytes, ms: meter?.totalMs ?? 0 };
     };
     return {
       read: transfers(Opcode.READ, this.readBytes, this.primedFiles),
@@ -41,12 +33,7 @@ export class RequestMeters {
 
   /** The most frequent first. */
   stats(): OperationStats[] {
-    const all = [...this.#meters].map(([opcode, { histogram, failures, totalMs }]) => ({
-      operation: opcodeName(opcode),
-      failures,
-      totalMs,
-      ...histogram.durations,
-    }));
+    const all = [...this.#meters].map(([opcode, { stats }]) => ({ operation: opcodeName(opcode), ...stats }));
     return all.sort((a, b) => b.count - a.count);
   }
 }
