@@ -66,6 +66,10 @@ export class Task {
     private readonly inFlight?: InFlight,
   ) {}
 
+  get isRunning(): boolean {
+    return this.#running !== undefined;
+  }
+
   get failure(): OperatingError | undefined {
     return this.#error ?? this.spec.undone?.();
   }

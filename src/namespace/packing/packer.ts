@@ -79,20 +79,10 @@ export class Packer {
       stopped: () => this.#stopped || !options.storage.storesInFull,
       between: () => this.#keepUp(),
     });
-    const periodic = { effect: 'writes', everyMs: BACKGROUND_INTERVAL_MS } as const;
-    this.#packing = options.tasks.add({
-      ...periodic,
-      name: 'packing',
-      what: 'packing of small files',
-      step: (isRetry) => this.#pack(isRetry),
-    });
-    this.#repacking = options.tasks.add({
-      ...periodic,
-      name: 'repacking',
-      what: 'repacking',
-      retry: { firstMs: REPACK_INTERVAL_MS, maxMs: REPACK_BUSY_INTERVAL_MS },
-      step: async (isRetry) => (isRetry || (!this.#running && this.#repackDue())) && this.repackAll(),
-    });
+    const [{ tasks }, effect, everyMs] = [options, 'writes', BACKGROUND_INTERVAL_MS] as const;
+    const retry = { firstMs: REPACK_INTERVAL_MS, maxMs: REPACK_BUSY_INTERVAL_MS };
+    this.#packing = tasks.add({ name: 'packing', what: 'packing of small files', effect, everyMs, step: (isRetry) => this.#pack(isRetry) });
+    this.#repacking = tasks.add({ name: 'repacking', what: 'repacking', effect, retry, step: () => this.repackAll() });
     // References dropped before this start were not counted.
     options.metadataStore.partialDrops = Infinity;
     options.metadataStore.onContent = (ino) => {
@@ -102,7 +92,6 @@ export class Packer {
 
   start(): void {
     this.#packing.start();
-    this.#repacking.start();
   }
 
   get #stopped(): boolean {
@@ -120,6 +109,7 @@ export class Packer {
     const bytesMin = this.#isIdle ? this.#options.storage.smallBytesMax : this.#packBytesMax;
     if (this.#fresh.bytes >= bytesMin) await this.#alone(() => this.#packWaiting(bytesMin));
     else if (this.#waitingBytes >= (this.#isIdle ? 1 : PACK_WAITING_BYTES_MIN) && !this.#waitsForDisks) await this.packAll();
+    else if (this.#repackDue()) this.#repacking.run();
   }
 
   /** Records committed inline bytes that could be packed. With `file`, the caller must be an `onCommit` effect. */

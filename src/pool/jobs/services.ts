@@ -40,6 +40,8 @@ const FIRST_PAUSE_MS = 3000;
 const GATHER_MS = 1000;
 /** The polling interval. Membership changes do not wake the services. */
 const POLL_MS = 5000;
+/** The interval of the tasks that only keep a record. */
+const SLOW_POLL_MS = 60_000;
 /** How often heal is retried for endangered blobs when no disk has changed state. */
 const HEAL_RETRY_MS = 600_000;
 /** The shortest interval between heal runs during a scrub. Each run ends with a count of all blobs. */
@@ -197,7 +199,7 @@ export class Services {
     this.#options.metadata.start(this.#tasks);
     const { working, external, namespace } = this.#options;
     const step = (): Promise<void> => namespace.metadataStore.clockWatch.save();
-    this.#tasks.add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: POLL_MS, step }).start(0);
+    this.#tasks.add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: SLOW_POLL_MS, step }).start(0);
     this.#observe('working-replica', 'writing the working replica', working);
     if (external !== undefined) this.#observe('checkpoint', 'the checkpoint of the index', external);
     if (this.#scope !== undefined) this.#poll('unfreed-records', 'recording unfreed records', () => this.#pollScope());
@@ -210,7 +212,9 @@ export class Services {
 
   /** Reports work that the log drives, because it must go on while the pool opens and closes. */
   #observe(name: string, what: string, part: ServicesOptions['working']): void {
-    this.#tasks.add({ name, what, effect: 'reads', everyMs: POLL_MS, step: async () => undefined, undone: () => part.trouble }).start(0);
+    this.#tasks
+      .add({ name, what, effect: 'reads', everyMs: SLOW_POLL_MS, step: async () => undefined, undone: () => part.trouble })
+      .start(0);
   }
 
   #poll(name: string, what: string, work: (isRetry: boolean) => Promise<void>, retryMs = POLL_MS): void {

@@ -188,7 +188,7 @@ export class PoolClasses {
   }
 
   get isWalking(): boolean {
-    return this.#walking !== undefined;
+    return this.#walking.isRunning;
   }
 
   /** Returns true if a conversion would have something to do. */
