@@ -74,7 +74,7 @@ t.test('each operation is refused out of scope', async (t) => {
 t.test('* does not reach what names a path or a command, or controls access to the API', async (t) => {
   const token = await rig.token('star');
   const refused = [
-    ...['s3', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-preview', 'disk-replace', 'lost-put-back'],
+    ...['s3', 'clock-trust', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-preview', 'disk-replace', 'lost-put-back'],
     ...['encryption-slots', 'encryption-change', 'token-create', 'token-delete', 'website', 'alert-add-all', 'alert-remove-all'],
     ...['sso-add', 'sso-edit', 'sso-set', 'target-add', 'migrate-buckets', 'migrate-start'],
     ...[

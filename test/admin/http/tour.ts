@@ -204,6 +204,8 @@ async function service(call: Call): Promise<void> {
   await call('settings', { settings: { snapshotKeep: 3 } });
   await runJob(call, 'scrub', { rate: 1e9 });
   await call('dedup-set', { enabled: false });
+  await call('task-list', {});
+  await call('clock-trust', {});
   await runJob(call, 'dedup', { path: '/', dryRun: true });
   await runJob(call, 'check', { depth: 'none' });
   await call('findings', { list: 'found', from: 0 });
