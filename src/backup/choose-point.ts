@@ -1,5 +1,6 @@
 /** Chooses the point in time that a restore takes. Where the choice could surprise the operator, it asks for one instead. */
 import { refuse } from '../base/errors.js';
+import { DAY_SECONDS } from '../base/limits.js';
 import { plural } from '../base/plural.js';
 import { formatMoment } from '../base/values/moment.js';
 import { formatBytes } from '../base/values/size.js';
@@ -47,6 +48,8 @@ export async function choosePoint(
   const chosen =
     points.findLast((each) => each.at <= at) ??
     refuse('ENOENT', `the backup has no point before ${formatMoment(at * 1000)}: its oldest is of ${oldest}`, LIST_HINT);
+  if (at !== Infinity && points.slice(0, points.indexOf(chosen)).some((each) => each.at > chosen.at + DAY_SECONDS))
+    refuse('EINVAL', 'the dates of the points are out of order, because a clock was wrong', `Choose one with --point. ${LIST_HINT}`);
   const next = Number(points[points.indexOf(chosen) + 1]?.point ?? Infinity);
   const lacksLast =
     at === Infinity && typeof chosen.pool === 'string' && lastState !== undefined && !all.some(({ state }) => state === lastState);

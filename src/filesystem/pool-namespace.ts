@@ -4,7 +4,7 @@
  */
 import { when, type Awaitable } from '../base/async/awaitable.js';
 import { DecodeError } from '../base/data/bytes.js';
-import { asOperatingError, refuse } from '../base/errors.js';
+import { asOperatingError, refuse, ignoreFailure } from '../base/errors.js';
 import type { Location } from '../base/data/location.js';
 import { type Committed, readOnlyError } from '../index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
@@ -70,6 +70,10 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     const { readOnly, clock, epoch, log, inherited } = this.#options;
     const damage = await this.metadataStore.load();
     this.gate.undecided = await isUndecided(this.metadataStore.index);
+    const root = await Promise.resolve()
+      .then(() => this.metadataStore.inode(ROOT_INO))
+      .catch(ignoreFailure);
+    await this.metadataStore.clockWatch.notBefore(root?.ctime.seconds ?? 0);
     await this.objects.load();
     await this.outbox.load();
     await this.space.refresh();

@@ -14,7 +14,7 @@ export class PoolGate implements Gate {
 
   refusal(effect: Effect): OperatingError | undefined {
     if (effect === 'reads') return undefined;
-    if (this.readOnly || !this.store.index.writable) return new OperatingError('EROFS', 'the pool is read-only');
+    if (this.readOnly || !this.store.index.writable) return new OperatingError('EROFS', 'the pool is open read-only');
     if (effect === 'writes') return undefined;
     const waits = `nothing ${effect === 'sends' ? 'is sent' : 'expires'} until the recovery is accepted`;
     if (this.undecided) return new OperatingError('EBUSY', `${waits} with "ostraka recover --discard-unknown"`);

@@ -142,6 +142,7 @@ export class KeyTree {
   async put(at: KeyChange, content: () => Promise<InodeRow>, isEmpty: boolean, options: PutOptions, upload = 0): Promise<InodeRow> {
     const { change, bucket, now } = at;
     change.skipVersioning();
+    if (bucket.defaultRetention?.mode === 'compliance' && options.lock?.retention === undefined) change.clockWatch.checkForNewLock();
     const lock = lockOfPut(bucket, options.lock, change.clockWatch.retentionStartMs(now));
     const owner = ownerIn(bucket, options.owner);
     // A lock on a directory would also affect the other objects in it.

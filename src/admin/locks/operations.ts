@@ -93,6 +93,7 @@ export const lockOperations = [
     },
     audit: { fields: ['path', 'ino', 'lock'], answer: COUNTS },
     async run({ pool }, request) {
+      if (request.lock.retention) pool.namespace.metadataStore.clockWatch.checkForNewLock();
       const { ino, name = request.name } = await findPlace(pool, request);
       return pool.namespace.locker.set(ino, name, request.lock);
     },

@@ -142,8 +142,10 @@ export const snapshotOperations = [
     request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0)) },
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },
-    run: async (host, { name, until }) =>
-      snapshotReport(await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until), host.pool),
+    run: async (host, { name, until }) => {
+      host.pool.namespace.metadataStore.clockWatch.checkForNewLock();
+      return snapshotReport(await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until), host.pool);
+    },
   }),
   operation({
     name: 'snapshot-schedule',

@@ -149,7 +149,9 @@ export class Dispatcher {
       else {
         if (delivery.failures === 0) log('warn', `alert ${nameOf(receiver)} failed and will be tried again: ${error}`);
         Object.assign(delivery, { failures: delivery.failures + 1, error });
-        if (now - event.time > GIVE_UP_SECONDS) Object.assign(delivery, { after: event.id, dropped: delivery.dropped + 1 });
+        // A clock that was corrected makes a new event look old, so the attempts must have lasted that long too.
+        if (Math.min(now - event.time, (delivery.failures * BACKOFF.maxMs) / 1000) > GIVE_UP_SECONDS)
+          Object.assign(delivery, { after: event.id, dropped: delivery.dropped + 1 });
       }
       await store.save();
       if (error !== null) this.#retryAtMs.set(keyOf(receiver), clock.monotonicMs() + backoffMs(BACKOFF, delivery.failures));

@@ -218,7 +218,7 @@ export function endingOf(key: string, trouble: EventState['troubles'][string], s
     return { kind: 'disk-online', message: [`${diskName(disk)} is back online.`, ...deviceSentence(disk), health].join(' ') };
   if (topic === 'damage') return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
   if (topic === 'space') return { kind: 'resolved', message: `There is enough space again: ${spaceText(status)}.` };
-  if (topic === 'scrub') return { kind: 'resolved', message: 'A scrub has finished, so none is overdue any more.' };
+  if (topic === 'scrub') return { kind: 'resolved', message: 'No scrub is overdue any more.' };
   return { kind: 'resolved', message: `${health} This problem is over: ${trouble.message}` };
 }
 

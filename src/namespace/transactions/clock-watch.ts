@@ -14,13 +14,14 @@ import { toMs, type TrustedMs } from '../api/locks.js';
 const LEAP_DAYS_MIN = 30;
 /** The operator has this long to see the warning. A clock that then still shows the new time is believed. */
 export const DOUBT_MS = DAY_MS;
-/** A leap of this size may be a wrong year, so only the operator can accept it. */
+/** A leap of this size may be a wrong year. Only the operator can accept it, or a leap back, which no pause explains. */
 const WRONG_YEAR_DAYS_MIN = 180;
 
 /** The days that a slow clock has shown, and the day on which it was right again. Days count from 1970. */
 const misdatedSchema = v.object({ first: v.number(), last: v.number(), corrected: v.optional(v.number()) });
 const recordSchema = v.object({ day: v.number(), misdated: v.optional(misdatedSchema) });
 
+const isGrave = (aheadMs: number): boolean => aheadMs >= WRONG_YEAR_DAYS_MIN * DAY_MS || aheadMs <= -LEAP_DAYS_MIN * DAY_MS;
 const dayOf = (ms: number): number => Math.floor(ms / DAY_MS);
 
 export class ClockWatch {
@@ -41,6 +42,12 @@ export class ClockWatch {
     this.#read();
   }
 
+  /** Doubts a clock that is earlier than a time that the pool has seen. It serves a pool that has no record yet. */
+  async notBefore(seconds: number): Promise<void> {
+    if (seconds > this.clock.now().seconds && (await this.index.get(clockKey())) === undefined)
+      this.#offsetMs = 1000 * seconds - this.clock.monotonicMs();
+  }
+
   /** It writes at most once a day, so that idle disks can sleep. */
   async save(): Promise<void> {
     const value = encodeSetting(JSON.stringify({ day: dayOf(this.#read().believedMs), misdated: this.#misdated }));
@@ -56,19 +63,26 @@ export class ClockWatch {
     return this.save();
   }
 
-  /** Returns why the time of day is in doubt, if it is. */
-  doubt(): OperatingError | undefined {
+  /** Returns why the time of day is in doubt, if it is. @param onlyGrave ignores a doubt that ends by itself */
+  doubt(onlyGrave = false): OperatingError | undefined {
     const { shownMs, believedMs } = this.#read();
-    if (shownMs === believedMs) return undefined;
+    const lasts = isGrave(shownMs - believedMs);
+    if (shownMs === believedMs || (onlyGrave && !lasts)) return undefined;
     const days = Math.abs(shownMs - believedMs) / DAY_MS;
     const leap = `the clock has leapt ${Math.round(days)} days ${shownMs > believedMs ? 'ahead' : 'back'}`;
     return new OperatingError(
       'EAGAIN',
-      `${leap}, so expiry pauses${days < WRONG_YEAR_DAYS_MIN ? ' for a day' : ''} and no lock ends by it`,
+      `${leap}, so ${lasts ? 'nothing expires, and no lock begins or ends by it' : 'expiry pauses for a day'}`,
       {
         hint: 'Correct the clock. If it is right, run "ostraka tasks" with --trust-clock.',
       },
     );
+  }
+
+  /** A lock whose end is counted from a wrong year would end at once, or never. @throws OperatingError EAGAIN */
+  checkForNewLock(): void {
+    const doubt = this.doubt(true);
+    if (doubt !== undefined) throw doubt;
   }
 
   /** The earliest that the true time can be. Locks and holds end by it. */
@@ -94,7 +108,7 @@ export class ClockWatch {
     const [elapsedMs, shownMs] = [this.clock.monotonicMs(), toMs(this.clock.now())];
     const [believedMs, day] = [this.#offsetMs === undefined ? shownMs : Math.floor(this.#offsetMs + elapsedMs), dayOf(shownMs)];
     const days = Math.abs(shownMs - believedMs) / DAY_MS;
-    if (days >= WRONG_YEAR_DAYS_MIN || (days >= LEAP_DAYS_MIN && elapsedMs - (this.#leapMs ??= elapsedMs) < DOUBT_MS)) {
+    if (isGrave(shownMs - believedMs) || (days >= LEAP_DAYS_MIN && elapsedMs - (this.#leapMs ??= elapsedMs) < DOUBT_MS)) {
       const { first = day, last = day } = this.#misdated ?? {};
       if (shownMs < believedMs) this.#misdated = { first: Math.min(first, day), last: Math.max(last, day) };
       return { shownMs, believedMs };

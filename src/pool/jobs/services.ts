@@ -198,8 +198,9 @@ export class Services {
     this.#compactor.start(this.#tasks);
     this.#options.metadata.start(this.#tasks);
     const { working, external, namespace } = this.#options;
-    const step = (): Promise<void> => namespace.metadataStore.clockWatch.save();
-    this.#tasks.add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: SLOW_POLL_MS, step }).start(0);
+    const { clockWatch } = namespace.metadataStore;
+    const work = { step: () => clockWatch.save(), undone: () => clockWatch.doubt(true) };
+    this.#tasks.add({ name: 'clock', what: 'recording the date', effect: 'writes', everyMs: SLOW_POLL_MS, ...work }).start(0);
     this.#observe('working-replica', 'writing the working replica', working);
     if (external !== undefined) this.#observe('checkpoint', 'the checkpoint of the index', external);
     if (this.#scope !== undefined) this.#poll('unfreed-records', 'recording unfreed records', () => this.#pollScope());

@@ -80,9 +80,9 @@ export class LifecycleService {
     return this.#options.namespace.metadataStore.clockWatch;
   }
 
-  /** Returns the first error in the last pass over any bucket. A doubt of the clock counts only if it holds up a rule. */
+  /** Returns the first error in the last pass over any bucket. A passing doubt of the clock counts if it holds up a rule. */
   #undone(): OperatingError | undefined {
-    const doubt = this.#withRules().length > 0 ? this.#clockWatch.doubt() : undefined;
+    const doubt = this.#withRules().length > 0 && this.#clockWatch.doubt(true) === undefined ? this.#clockWatch.doubt() : undefined;
     return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? doubt;
   }
 

@@ -329,7 +329,7 @@ t.test('a clock that leaps ahead expires nothing for a day', async (t) => {
   await rig.rule({ expire: '90d' });
   rig.leapMs = 3650 * DAY_MS;
   t.strictSame(await rig.day(1), []);
-  t.match(rig.service.task.failure?.message, 'leapt 3650 days');
+  t.match(rig.service.task.status().reason, 'leapt 3650 days');
   rig.leapMs = 0;
   t.strictSame([await rig.day(2), rig.service.task.failure], [[], undefined], 'it was corrected in time');
   rig.leapMs = 100 * DAY_MS;

@@ -16,7 +16,11 @@ date is in doubt. "ostraka status" judges the health.`,
     return output.wantsJson ? output.json({ now }) : output.line(`The pool believes that it is ${formatTime(now)}.`);
   }
   const { items } = await read((client) => client.request({ verb: 'task-list' }));
-  output.list(items, '', ['TASK', 'STATE', 'LAST SUCCESS', 'DETAIL'], ({ name, state, last_success_at: at, reason, description }) => {
-    return [name, state, at === null ? '-' : formatTime(at), reason ?? description];
-  });
+  output.list(items, '', ['TASK', 'STATE', 'LAST SUCCESS'], ({ name, state, last_success_at: at }) => [
+    name,
+    state,
+    at === null ? '-' : formatTime(at),
+  ]);
+  for (const reason of new Set(items.flatMap((task) => task.reason ?? [])))
+    output.paragraph(`${items.flatMap((task) => (task.reason === reason ? task.name : [])).join(', ')}: ${reason}`);
 });
