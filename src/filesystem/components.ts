@@ -98,7 +98,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
-  const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, objects: () => objects });
+  const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });
   const objects = new PoolObjects({ ...common, ...parts, outbox, random, secrets, lockedFiles, stopped, checkWritable, beforeFeature });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
   const { changes, buckets, keyTree } = objects;

@@ -99,7 +99,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     this.mirrors.resume();
     once('lock-survey', 'survey of locks', () => linkedLocks.start());
     this.packer.start();
-    this.outbox.resume();
+    this.outbox.start();
     this.objects.keyMover.start(inherited !== undefined);
     if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();

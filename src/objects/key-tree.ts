@@ -187,8 +187,11 @@ export class KeyTree {
   }
 
   async delete(at: KeyChange, options: DeleteOptions): Promise<Deleted> {
+    const { change, bucket, key } = at;
+    const mayUncover = change.reports !== undefined && options.version !== undefined;
+    const old = mayUncover ? await findObject(change, bucket.directory, key) : undefined;
     const deleted = await this.#delete(at, options);
-    at.change.reports?.deleted(at, options, deleted);
+    change.reports?.deleted(at, options, deleted, mayUncover ? [old?.row, (await findObject(change, bucket.directory, key))?.row] : []);
     return deleted;
   }
 

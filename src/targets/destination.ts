@@ -4,19 +4,21 @@ import { setMaxListeners } from 'node:events';
 import * as s3 from '@aws-sdk/client-s3';
 import type { Clock } from '../base/async/clock.js';
 import { md5Of } from '../base/crypto/md5.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { retry } from '../base/tasks/backoff.js';
 import { parseStoreAddress } from '../disk/s3/address.js';
 import type { StoreCredentials } from '../disk/s3/credentials.js';
-import { isTransient, storeFailure } from '../disk/s3/failures.js';
+import { isTransient, storeFailure, statusOf, StoreError } from '../disk/s3/failures.js';
 import { CONTINUE_BYTES_MIN } from '../disk/s3/limits.js';
 import { createSdkClient } from '../disk/s3/s3-client.js';
 import { UploadBody } from '../disk/s3/upload-body.js';
 import { REPLICA_HEADER } from '../frontend/s3/events/cause.js';
 import { metadataHeaders, TAG_COUNT } from '../frontend/s3/operations/metadata.js';
 import { copiedTags, objectTags } from '../frontend/s3/protocol/tags.js';
-import { type Retention, toMs } from '../namespace/api/locks.js';
+import type { Lack } from '../index/schema/outbox-rows.js';
+import { toMs } from '../namespace/api/locks.js';
 import type { ObjectInfo, ObjectReader } from '../namespace/api/object-store.js';
+import { type Copy, copyLock, copyTags, inForce, isUnsupported, MODES } from './copy-settings.js';
 import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BACKOFF, PART_BYTES, PARTS_MAX, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
 
@@ -27,7 +29,6 @@ interface Command {
 }
 
 const NOT_ASCII = /[\u0080-\uffff]/;
-const MODES = { governance: 'GOVERNANCE', compliance: 'COMPLIANCE' } as const;
 
 /** The SDK signs a header as UTF-8, and Node sends one byte for each character. The values are therefore converted after the signing. */
 function withHeaders<C>(command: C, headers: Headers): C {
@@ -104,6 +105,14 @@ export class Destination {
     this.#sdk = createSdkClient(address, parsed, ca, keys);
     this.#bucket = parsed.bucket;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
+    this.#sdk.middlewareStack.add(
+      (next) => async (call) => {
+        const result = await next(call);
+        if (isPage(call.request as HttpMessage, result.response as HttpMessage)) throw this.#unproven();
+        return result;
+      },
+      { step: 'build' },
+    );
     setMaxListeners(0, this.#closing.signal);
   }
 
@@ -120,57 +129,85 @@ export class Destination {
   /** Returns the id of the delete marker, like `put`. */
   async markDeleted(key: string): Promise<string> {
     const command = withHeaders(new s3.DeleteObjectCommand(this.#place(key)), {});
-    return idOf(await this.#call((options) => this.#sdk.send(command, options)));
+    const answer = await this.#call((options) => this.#sdk.send(command, options));
+    if (answer.$metadata.httpStatusCode !== 204 && (answer.DeleteMarker ?? answer.$metadata.requestId) === undefined)
+      throw this.#unproven();
+    return idOf(answer);
   }
 
   /** Returns the id of the copy, which is empty at a server that keeps no versions. */
   async put(reader: ObjectReader, storageClass: string | undefined): Promise<string> {
-    const { info } = reader;
-    const [place, headers] = [this.#place(info.key), this.#headersOf(info, storageClass)];
+    const all = Object.entries(this.#headersOf(reader.info, storageClass));
+    const plain = all.filter(([name]) => !/^x-amz-(tagging|object-lock)/.test(name));
+    return this.#put(reader, Object.fromEntries(all)).catch((thrown: unknown) => {
+      if (plain.length === all.length || !isUnsupported(asOperatingError(thrown))) throw thrown;
+      // `update` then adds what the server can hold.
+      return this.#put(reader, Object.fromEntries(plain));
+    });
+  }
+
+  async #put(reader: ObjectReader, headers: Headers): Promise<string> {
+    const [{ info }, place] = [reader, this.#place(reader.info.key)];
     const sizes = await partSizes(reader);
     if (sizes === undefined) {
       const md5 = /^[\da-f]{32}$/.test(info.etag) ? Buffer.from(info.etag, 'hex').toString('base64') : undefined;
-      const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.PutObjectCommandOutput> =>
-        this.#sdk.send(withHeaders(new s3.PutObjectCommand({ ...place, ...content }), { ...headers, ...more }), options);
+      const put = async (content: Content, more: Headers, options: SendOptions): Promise<s3.PutObjectOutput> => {
+        const answer = await this.#sdk.send(
+          withHeaders(new s3.PutObjectCommand({ ...place, ...content }), { ...headers, ...more }),
+          options,
+        );
+        await this.#checkStored(info, answer, content.ContentMD5);
+        return answer;
+      };
       return idOf(await this.#upload(reader, { start: 0, end: info.size, md5 }, put));
     }
     const create = withHeaders(new s3.CreateMultipartUploadCommand(place), headers);
     const upload = { ...place, UploadId: (await this.#call((options) => this.#sdk.send(create, options))).UploadId };
+    if (upload.UploadId === undefined) throw this.#unproven();
     try {
       const complete = new s3.CompleteMultipartUploadCommand({
         ...upload,
         MultipartUpload: { Parts: await this.#parts(reader, upload, sizes) },
       });
-      return idOf(await this.#call((options) => this.#sdk.send(withHeaders(complete, {}), options), COMPLETION_SILENCE_MS));
+      const answer = await this.#call((options) => this.#sdk.send(withHeaders(complete, {}), options), COMPLETION_SILENCE_MS);
+      if (answer.ETag === undefined) throw this.#unproven();
+      return idOf(answer);
     } catch (error) {
       await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand(upload), options)).catch(ignoreFailure);
       throw error;
     }
   }
 
-  /** Gives a copy the tags and the lock of its source. It never shortens or weakens a retention. */
-  async update({ key, metadata, lock }: ObjectInfo, id: string, hasLocks: boolean): Promise<void> {
-    const copy = { ...this.#place(key), VersionId: id || undefined };
-    const TagSet = objectTags(metadata).map(([Key, Value]) => ({ Key, Value }));
-    if (TagSet.length === 0) await this.#call((options) => this.#sdk.send(new s3.DeleteObjectTaggingCommand(copy), options));
-    else await this.#call((options) => this.#sdk.send(new s3.PutObjectTaggingCommand({ ...copy, Tagging: { TagSet } }), options));
-    if (!hasLocks) return;
-    const found = await this.#call((options) => this.#sdk.send(new s3.HeadObjectCommand(copy), options));
-    if (lock.legalHold !== (found.ObjectLockLegalHoldStatus === 'ON')) {
-      const LegalHold = { Status: lock.legalHold ? 'ON' : 'OFF' } as const;
-      await this.#call((options) => this.#sdk.send(new s3.PutObjectLegalHoldCommand({ ...copy, LegalHold }), options));
-    }
-    const wanted = this.#inForce(lock.retention);
-    const foundMs = found.ObjectLockRetainUntilDate?.getTime() ?? 0;
-    const isStrict = found.ObjectLockMode === 'COMPLIANCE' && foundMs > toMs(this.clock.now());
-    if (wanted === undefined || (wanted.untilMs <= foundMs && (isStrict || wanted.mode === 'governance'))) return;
-    const Retention = { Mode: MODES[isStrict ? 'compliance' : wanted.mode], RetainUntilDate: new Date(Math.max(wanted.untilMs, foundMs)) };
-    // Even the change from governance to compliance mode counts as a bypass.
-    const BypassGovernanceRetention = (found.ObjectLockMode === 'GOVERNANCE' && Retention.Mode === 'COMPLIANCE') || undefined;
-    const command = new s3.PutObjectRetentionCommand({ ...copy, Retention, BypassGovernanceRetention });
-    await this.#call((options) => this.#sdk.send(command, options)).catch((thrown: unknown) => {
-      if (isErrno(thrown, 'EACCES')) throw new VersionFailure('EACCES', 'the target does not allow the change of its retention');
-      throw thrown;
+  /** Makes sure that a copy has the tags and the lock of its source, and returns what the target cannot hold. */
+  async update(info: ObjectInfo, id: string, { hasLocks, isNew }: { hasLocks: boolean; isNew: boolean }): Promise<Lack[]> {
+    const name = { ...this.#place(info.key), VersionId: id || undefined };
+    const copy: Copy = { name, call: (send) => this.#call((options) => send(this.#sdk, options)) };
+    const [{ lock }, nowMs] = [info, toMs(this.clock.now())];
+    const lacks: Lack[] = [];
+    const lacking = (lack: Lack) => (thrown: unknown) => {
+      const error = asOperatingError(thrown);
+      // The content of a new copy has just been accepted, so the credentials are valid.
+      if (!isUnsupported(error) && !(isNew && statusOf(error) === 403)) throw error;
+      lacks.push(lack);
+    };
+    if (isNew ? lock.legalHold || inForce(lock.retention, nowMs) !== undefined : hasLocks)
+      await copyLock(copy, lock, nowMs, isNew).catch(lacking('locks'));
+    if (!isNew || objectTags(info.metadata).length > 0) await copyTags(copy, info).catch(lacking('tags'));
+    return lacks;
+  }
+
+  /** An ETag that is not the MD5, as of a server that encrypts, counts only if the server then shows the object with it. */
+  async #checkStored({ key, size }: ObjectInfo, { ETag, VersionId, ServerSideEncryption }: s3.PutObjectOutput, md5 = ''): Promise<void> {
+    if (ETag === undefined) throw this.#unproven();
+    if (ServerSideEncryption !== undefined || ETag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'))) return;
+    const found = await this.#call((options) => this.#sdk.send(new s3.HeadObjectCommand({ ...this.#place(key), VersionId }), options));
+    if (found.ETag !== ETag || found.ContentLength !== size) throw this.#unproven();
+  }
+
+  #unproven(): StoreError {
+    return new StoreError('EIO', 'the answer does not confirm the change, so it may come from a gateway and not from the S3 server', {
+      disk: this.address,
+      transience: 'failed',
     });
   }
 
@@ -178,14 +215,8 @@ export class Destination {
     return { Bucket: this.#bucket, Key: this.#prefix + key };
   }
 
-  /** The SDK and some servers keep whole seconds, so the end is rounded up. */
-  #inForce(retention: Retention | undefined): Retention | undefined {
-    const isInForce = retention !== undefined && retention.untilMs > toMs(this.clock.now());
-    return isInForce ? { ...retention, untilMs: 1000 * Math.ceil(retention.untilMs / 1000) } : undefined;
-  }
-
   #headersOf(info: ObjectInfo, storageClass: string | undefined): Headers {
-    const retention = this.#inForce(info.lock.retention);
+    const retention = inForce(info.lock.retention, toMs(this.clock.now()));
     const all = {
       ...metadataHeaders(info),
       ...{ [TAG_COUNT]: undefined, 'x-amz-missing-meta': undefined },
@@ -247,6 +278,18 @@ export class Destination {
     const sent = send({ abortSignal: watchdog.signal }, watchdog);
     return watchdog.guard(sent.catch((thrown: unknown) => Promise.reject(storeFailure(thrown, this.address))));
   }
+}
+
+interface HttpMessage {
+  readonly method?: string;
+  readonly statusCode?: number;
+  readonly headers: Partial<Headers>;
+}
+
+/** S3 answers with XML or with nothing, except that a HEAD has the type of its object. */
+function isPage({ method }: HttpMessage, { statusCode, headers }: HttpMessage): boolean {
+  if (method === 'HEAD' || statusCode === 204 || headers['content-length'] === '0' || 'x-amz-request-id' in headers) return false;
+  return method === 'PUT' || /html|json/.test(headers['content-type'] ?? '');
 }
 
 type Content = Pick<s3.PutObjectCommandInput, 'Body' | 'ContentLength' | 'ContentMD5'>;

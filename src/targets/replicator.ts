@@ -6,7 +6,7 @@ import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.
 import type { Log } from '../base/log.js';
 import { isTransient, statusOf } from '../disk/s3/failures.js';
 import { objectTags } from '../frontend/s3/protocol/tags.js';
-import type { CopyState } from '../index/schema/outbox-rows.js';
+import { type CopyState, type Lack, REMOVAL } from '../index/schema/outbox-rows.js';
 import type { Bucket, ListedVersion, ObjectStore } from '../namespace/api/object-store.js';
 import { type EventRow, replicationRuleFor, rulesOf, type TargetRow } from '../namespace/api/outbox.js';
 import type { TargetQueues, VersionName } from '../objects/outbox/target-queues.js';
@@ -20,6 +20,12 @@ const REFUSALS: ReadonlySet<number | undefined> = new Set([400, 409, 411, 413, 4
 
 function isFinal(error: OperatingError): boolean {
   return error instanceof VersionFailure || (error.code === 'EIO' && !isTransient(error) && REFUSALS.has(statusOf(error)));
+}
+
+/** The id of a copy, which is undefined if its version is gone, and what the copy lacks. */
+interface Sent {
+  readonly id: string | undefined;
+  readonly lacks?: readonly Lack[];
 }
 
 export interface ReplicatorOptions {
@@ -79,7 +85,8 @@ export class Replicator implements Sender {
   /** Copies all versions of a key that lack a copy, the oldest first. */
   async #copyKey(bucket: Bucket, key: string): Promise<void> {
     const { store, queues, target } = this.#options;
-    const lacking: VersionName[] = [];
+    const removal = { bucket, key, version: REMOVAL };
+    const lacking: VersionName[] = (await this.#stateOf(removal)).copy === undefined ? [] : [removal];
     for (let page: ListedVersion[] | undefined; page === undefined || page.length === SCAN_VERSIONS;) {
       page = await store.versions.of(bucket, key, SCAN_VERSIONS, page?.at(-1)?.version);
       for (const listed of page)
@@ -87,7 +94,7 @@ export class Replicator implements Sender {
     }
     for (const name of lacking.reverse()) {
       const retried = (old: CopyState | undefined): CopyState =>
-        old?.generation !== target.generation ? this.#fresh(old) : old.state === 'failed' ? { ...old, state: 'pending' } : old;
+        old?.generation !== target.generation ? this.#fresh(old) : { ...old, state: 'pending' };
       await queues.change(target.name, (change) => queues.updateCopy(change, name, target.name, retried));
       await this.#copy(name);
     }
@@ -98,12 +105,20 @@ export class Replicator implements Sender {
     const { copy, isReplica } = await this.#stateOf(name);
     if (copy?.state !== 'pending') return;
     // A copy that goes back only to stay current must not cause another, or two pools could answer each other for ever.
-    if (copy.id === undefined && (!isReplica || name.version < (target.refillBelow ?? 0))) await this.#keepNewerCurrent(name);
+    if (copy.id === undefined && name.version !== REMOVAL && (!isReplica || name.version < (target.refillBelow ?? 0)))
+      await this.#keepNewerCurrent(name);
     const outcome = await this.#attempt(name, copy.id);
-    const [id, refusal] = outcome instanceof OperatingError ? [copy.id, outcome] : [outcome, undefined];
-    const next = (old: CopyState | undefined): CopyState | undefined =>
-      old && { ...this.#fresh(old), id, state: refusal ? 'failed' : old.revision === copy.revision ? 'completed' : 'pending' };
-    await queues.change(target.name, async (change, { target: { failed } }) => {
+    const refusal = outcome instanceof OperatingError ? outcome : undefined;
+    const { id, lacks = [] } = outcome instanceof OperatingError ? copy : outcome;
+    const next = (old: CopyState | undefined): CopyState | undefined => {
+      const state = refusal ? 'failed' : old?.revision === copy.revision ? 'completed' : 'pending';
+      if (old === undefined || (name.version === REMOVAL && state === 'completed')) return undefined;
+      // A version that has become current again meanwhile has lost its id, and needs a new copy.
+      const keepsId = name.version !== REMOVAL && (copy.id === undefined || old.id !== undefined);
+      return { ...this.#fresh(old), state, ...(keepsId && { id }), ...(lacks.length > 0 && { lacks: [...lacks] }) };
+    };
+    await queues.change(target.name, async (change, { target: { failed, lacks: known = [] } }) => {
+      if (lacks.some((lack) => !known.includes(lack))) change.update(target.name, { lacks: [...new Set([...known, ...lacks])].sort() });
       if (!(await queues.updateCopy(change, name, target.name, next)) || refusal === undefined) return;
       const lastRefusal = `"${name.bucket.name}/${name.key}": ${refusal.message}`.slice(0, MESSAGE_CHARACTERS_MAX);
       change.update(target.name, { lastRefusal });
@@ -115,10 +130,11 @@ export class Replicator implements Sender {
    * Returns the result of `#transfer`, or the refusal of this one version. The status 403 may also mean that the credentials are not valid
    * at present, so it is final only if it is repeated after the target has accepted another request.
    */
-  async #attempt(name: VersionName, id: string | undefined, isAdmitted = false): Promise<string | OperatingError | undefined> {
+  async #attempt(name: VersionName, id: string | undefined, isAdmitted = false): Promise<Sent | OperatingError> {
     const number = ++this.#begun;
     const outcome = await this.#transfer(name, id).catch(asOperatingError);
-    if (typeof outcome === 'string' && id === undefined) this.#accepted = Math.max(this.#accepted, number);
+    if (!(outcome instanceof OperatingError) && outcome.id !== undefined && id === undefined)
+      this.#accepted = Math.max(this.#accepted, number);
     if (!(outcome instanceof OperatingError) || isFinal(outcome)) return outcome;
     if (outcome.code !== 'EACCES' || statusOf(outcome) !== 403) throw outcome;
     if (isAdmitted) return outcome;
@@ -128,23 +144,30 @@ export class Replicator implements Sender {
     return this.#attempt(name, id, true);
   }
 
-  /** Returns the id of the copy. It is undefined if the version is gone. */
-  async #transfer({ bucket, key, version }: VersionName, id: string | undefined): Promise<string | undefined> {
+  async #transfer({ bucket, key, version }: VersionName, id: string | undefined): Promise<Sent> {
     const { store, destination, target } = this.#options;
     const reader = await store.open(bucket, key, version);
-    if (reader === undefined) return id ?? ((await store.versions.marker(bucket, key, version)) && destination.markDeleted(key));
+    if (reader === undefined) {
+      const isDeleted = async (): Promise<boolean> =>
+        version === REMOVAL
+          ? (await store.head(bucket, key)) === undefined
+          : (await store.versions.marker(bucket, key, version)) !== undefined;
+      return { id: id ?? ((await isDeleted()) ? await destination.markDeleted(key) : undefined) };
+    }
     try {
       const { info } = reader;
       if (info.customerKey !== undefined) throw new VersionFailure('ENOKEY', 'only its S3 client has the key (SSE-C)');
       const rule = replicationRuleFor(rulesOf(bucket).replication, target.name, key, new Map(objectTags(info.metadata)));
-      if (id === undefined) return await destination.put(reader, rule?.storage_class);
       // Without versions, the target has only the current one.
-      if (id !== '' || info.age.isCurrent)
-        await destination.update(info, id, bucket.objectLock === true).catch((thrown: unknown) => {
-          // The target's own rules may have removed the copy.
-          if (statusOf(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') throw thrown;
-        });
-      return id;
+      if (id === '' && !info.age.isCurrent) return { id };
+      const [isNew, hasLocks] = [id === undefined, bucket.objectLock === true];
+      const copy = id ?? (await destination.put(reader, rule?.storage_class));
+      const lacks = await destination.update(info, copy, { hasLocks, isNew }).catch((thrown: unknown) => {
+        // The target's own rules may have removed the copy.
+        if (isNew || statusOf(asOperatingError(thrown)) !== 404 || asOperatingError(thrown).code === 'ENXIO') throw thrown;
+        return [];
+      });
+      return { id: copy, lacks };
     } finally {
       await reader.close();
     }

@@ -16,7 +16,7 @@ export async function lacksCopy(
 ): Promise<boolean | 'unmarked'> {
   const { copies, isReplica } = await queues.replicationOf({ bucket, key, version });
   const copy = copies.find((each) => each.target === target.name);
-  if (copy !== undefined) return copy.generation !== target.generation || copy.state !== 'completed';
+  if (copy !== undefined) return copy.generation !== target.generation || copy.state !== 'completed' || copy.lacks !== undefined;
   const rules = rulesForScan(target, { bucket, key, version }, isReplica);
   const info = !isMarker && rules.some(({ tags }) => tags.length > 0) ? await store.head(bucket, key, version) : undefined;
   const tags = isMarker ? undefined : new Map(info && objectTags(info.metadata));
@@ -33,10 +33,13 @@ export async function scanStep(store: ObjectStore, queues: TargetQueues, name: s
   const bucket = store.buckets
     .all()
     .find((each) => admits(queue.target, each) && rulesOf(each).replication.some(({ target }) => target === name));
-  const { after, afterVersion } = scan;
+  const { after, afterVersion, ofRemovals = false } = scan;
   const limit = Math.min(room, SCAN_VERSIONS);
-  const listing = bucket && (await store.versions.list(bucket, { prefix: '', delimiter: '', after, afterVersion, limit }));
-  const keys = new Set<string>();
+  const listing =
+    bucket && !ofRemovals ? await store.versions.list(bucket, { prefix: '', delimiter: '', after, afterVersion, limit }) : undefined;
+  // No listing shows a key that is gone, so a second pass reads the replication rows.
+  const removals = bucket && ofRemovals ? await queues.removals(bucket, after, afterVersion ?? 0, limit) : undefined;
+  const keys = new Set(removals?.keys);
   const unmarked: VersionName[] = [];
   if (bucket !== undefined)
     for (const listed of listing?.versions ?? []) {
@@ -52,8 +55,10 @@ export async function scanStep(store: ObjectStore, queues: TargetQueues, name: s
     // The mark keeps lifecycle rules from a version after the scan has ended.
     const pending = { target: name, generation: target.generation, state: 'pending', revision: 0 } as const;
     for (const version of unmarked) await queues.updateCopy(change, version, name, (old) => old ?? pending);
-    const rest = listing?.next;
-    const position = rest && { serial: scan.serial, after: rest.key, afterVersion: rest.version };
+    const rest = (listing ?? removals)?.next;
+    const position = rest
+      ? { ...scan, after: rest.key, afterVersion: rest.version }
+      : listing && { serial: scan.serial, after: '', ofRemovals: true };
     change.update(name, position === undefined ? { scan: undefined, dropped: 0 } : { scan: position });
   });
 }

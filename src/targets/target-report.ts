@@ -16,6 +16,7 @@ export const targetReportSchema = v.object({
   dropped: about('The changes that have found the backlog full.', count),
   failed: about('The versions that could not be replicated.', count),
   last_refusal: about('The reason for the latest of those.', v.nullable(text)),
+  lacks: about('What the target has not taken with some copies: `locks` or `tags`.', v.optional(texts)),
   scanning: about('The bucket is being searched for versions that lack a copy.', flag),
   failure: about('It is null unless the last delivery failed.', v.nullable(v.object({ since: count, message: text }))),
 });
@@ -33,6 +34,7 @@ export function mergeTargetReports(reports: readonly TargetReport[]): TargetRepo
       used_by: [...(other?.used_by ?? []), ...each.used_by].sort(),
       lag_seconds: Math.max(each.lag_seconds, other?.lag_seconds ?? 0),
       last_refusal: other?.last_refusal ?? each.last_refusal,
+      lacks: [...new Set([...(other?.lacks ?? []), ...(each.lacks ?? [])])].sort(),
       scanning: each.scanning || other?.scanning === true,
       failure: other?.failure ?? each.failure,
     });

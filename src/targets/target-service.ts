@@ -86,7 +86,7 @@ export class TargetService {
         failed: 0,
         generation,
         ...old,
-        ...(isMoved && { generation, failed: 0 }),
+        ...(isMoved && { generation, failed: 0, lacks: undefined }),
         name,
         ...described,
         access: sealed,
@@ -131,6 +131,8 @@ export class TargetService {
       this.#queues.change(name, (change, { target }) => {
         if (target.kind !== 's3') refuse('EINVAL', `the target "${name}" is not an S3 server`);
         if (isAll) change.update(name, { generation, failed: 0, refillBelow: change.change.newIno() });
+        // The scan tries to complete each copy, and so finds out again what is lacking.
+        change.update(name, { lacks: undefined });
         change.beginScan(name);
       }),
     );
@@ -165,6 +167,7 @@ export class TargetService {
         backlog_max: target.backlogMax,
         lag_seconds: Math.max(0, Math.floor((toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity)) / 1000)),
         ...{ delivered: this.#delivered.get(name) ?? 0, dropped, failed, last_refusal: (failed > 0 && target.lastRefusal) || null },
+        lacks: [...(target.lacks ?? [])],
         scanning: target.scan !== undefined,
         failure: this.#deliveries.get(name)?.failure ?? held,
       });

@@ -1,5 +1,8 @@
 /** Replicates between two in-memory pools through their S3 servers. */
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
@@ -159,7 +162,7 @@ t.test('a scan copies what a full queue has missed, and leaves the newest versio
   t.same(await far.history(), ['key new', 'key unwanted', ...wanted]);
 });
 
-t.test('a version that the target refuses is marked, holds up no other, and is copied by a resync', async (t) => {
+t.test('a target without locks gets the content, the status says what it lacks, and a resync adds that', async (t) => {
   const [near, far] = [await openSite(t, true), await openSite(t)];
   await near.aim(far);
   await near.rule({ delete_markers: false });
@@ -167,13 +170,13 @@ t.test('a version that the target refuses is marked, holds up no other, and is c
   await near.objects.put('plain', 'plain');
   await near.store.delete(near.bucket(), 'plain');
   await near.drain();
-  t.same(await far.history(), ['plain plain']);
-  t.equal(await near.status('held'), 'FAILED');
-  t.match((await near.service.reports())[0], { failed: 1, last_refusal: /"photos\/held".*Object Lock/ });
+  t.same(await far.history(), ['plain plain', 'held held']);
+  t.match((await near.service.reports())[0], { failed: 0, lacks: ['locks'] });
   await far.store.buckets.setVersioning(far.bucket(), { objectLock: true });
   await near.service.resync('far', false);
   await near.drain();
-  t.same([await far.history(), (await near.service.reports())[0]?.failed], [['plain plain', 'held held'], 0]);
+  t.same([await far.history(), (await near.service.reports())[0]?.lacks], [['plain plain', 'held held'], []]);
+  t.equal((await far.store.head(far.bucket(), 'held'))?.lock.legalHold, true);
   await near.service.resync('far', true);
   t.equal(await near.status('held'), 'PENDING');
   await near.drain();
@@ -287,4 +290,41 @@ t.test('a denied version fails only if the target accepts other requests', async
   allowed = 'versioning';
   await send('c');
   t.same([await near.status('a'), await near.status('b'), await near.status('c')], ['FAILED', 'COMPLETED', 'FAILED']);
+});
+
+async function aimAtMock(t: Test, near: Awaited<ReturnType<typeof openSite>>, answer: RequestListener): Promise<void> {
+  const server = createServer((request, response) => request.resume().on('end', () => answer(request, response)));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => server.close().closeAllConnections());
+  await near.aim({ server: { server: { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` } } as ServerRig });
+  await near.rule();
+}
+
+for (const [what, headers, body] of [
+  ['a web page', { 'content-type': 'text/html', etag: '"5f3a-1c"' }, '<html>Back soon</html>'],
+  ['an empty answer', { 'content-length': 0 }, ''],
+  ['the ETag of something else', { 'content-length': 0, etag: '"5f3a-0"' }, ''],
+] as const)
+  t.test(`${what} is no proof of a copy or a deletion`, async (t) => {
+    const [near, methods] = [await openSite(t), [] as unknown[]];
+    await aimAtMock(t, near, ({ method }, response) => methods.push(method) && response.writeHead(200, headers).end(body));
+    await near.objects.put('a');
+    const { marker = 0 } = await near.store.delete(near.bucket(), 'b');
+    await near.service.start();
+    await until(async () => ['PUT', 'DELETE'].every((method) => methods.indexOf(method) < methods.lastIndexOf(method)));
+    t.same([await near.status('a'), await near.store.outbox.replicationStatus(near.bucket(), 'b', marker)], ['PENDING', 'PENDING']);
+    t.match((await near.service.reports())[0]?.failure?.message, 'does not confirm');
+  });
+
+t.test('a target that ignores tags and locks is found out, and a version that it refuses holds up no other', async (t) => {
+  const near = await openSite(t, true);
+  await aimAtMock(t, near, ({ url = '' }, response) => {
+    const status = /tagging|legal-hold/.test(url) ? 501 : url.includes('refused') ? 400 : 200;
+    response.writeHead(status, { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"` }).end();
+  });
+  await near.objects.put('refused');
+  await near.objects.put('a', 'a', { metadata: new Map([['tags', 'a=b']]), lock: { retention: undefined, legalHold: true } });
+  await near.drain();
+  t.same([await near.status('a'), await near.status('refused')], ['COMPLETED', 'FAILED']);
+  t.match((await near.service.reports())[0], { failed: 1, last_refusal: /refused/, lacks: ['locks', 'tags'] });
 });

@@ -26,6 +26,7 @@ export const OPTIONAL_FEATURES = [
   'single-sign-on',
   'incremental-checkpoints',
   'loans',
+  'event-metadata',
 ] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 

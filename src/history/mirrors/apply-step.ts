@@ -130,7 +130,11 @@ export class ApplyStep {
     const { links } = this;
     const local = await this.#local(place);
     const ino = (await links.occupant(local)) ?? inconsistent('it removes a name that does not exist');
-    if (ino === 0 && local.kind === 'version') return deleteVersion(this.change, { ...local, ino, deleted: undefined });
+    if (ino === 0 && local.kind === 'version') {
+      const bucket = this.parts.metadataStore.buckets.get(local.bucket);
+      if (bucket !== undefined) this.change.reports?.markerRemoved({ ...local, bucket });
+      return deleteVersion(this.change, { ...local, ino, deleted: undefined });
+    }
     const row = await links.row(ino);
     const left = await links.remove(row, local);
     if (isDirectory(row.mode) || (left.links === 0 && !isGone)) await links.hold(left, isGone, this.now);

@@ -49,9 +49,8 @@ export function inconsistent(what: string): never {
   throw new OperatingError('EBADMSG', `the stream does not fit the files that it is applied to: ${what}`);
 }
 
-/** Lets a transaction write into a mirror. The sender has kept the versions, enforced the locks and raised the events. */
+/** Lets a transaction write into a mirror. The sender has kept the versions and enforced the locks. */
 export function asReceiver(change: MetadataTransaction): void {
-  change.reports?.only();
   change.skipVersioning();
   exemptFromLocks(change, 'replica');
 }

@@ -4,6 +4,7 @@ import { ByteWriter } from '../../base/data/bytes.js';
 import { count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
 import type { Range, Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
+import { getMap, putMap } from './bucket-rows.js';
 import { TABLES } from './tables.js';
 import { decodeJson, decodeRow, encodeJson } from './values.js';
 
@@ -11,6 +12,10 @@ const VERSION = 1;
 const writer = new ByteWriter(512);
 
 export const TARGET_KINDS = ['webhook', 'nats', 's3'] as const;
+
+const lacksSchema = v.array(v.picklist(['locks', 'tags']));
+/** What a target has not taken with a copy. */
+export type Lack = Infer<typeof lacksSchema>[number];
 
 const targetSchema = v.looseObject({
   name: text,
@@ -33,8 +38,10 @@ const targetSchema = v.looseObject({
   /** The versions that could not be replicated, and the latest reason. */
   failed: count,
   lastRefusal: v.optional(text),
+  /** What some copies lack. */
+  lacks: v.optional(lacksSchema),
   /** It is set while the bucket is searched for versions that lack a copy. A new search has a new serial number. */
-  scan: v.optional(v.object({ serial: count, after: text, afterVersion: v.optional(count) })),
+  scan: v.optional(v.object({ serial: count, after: text, afterVersion: v.optional(count), ofRemovals: v.optional(flag) })),
 });
 export type TargetRow = Pick<Infer<typeof targetSchema>, keyof typeof targetSchema.entries>;
 
@@ -65,6 +72,8 @@ export interface EventRow {
   readonly user: string;
   readonly address: string;
   readonly requestId: string;
+  /** The metadata of a created object. A row has it only with the feature `event-metadata`. */
+  readonly metadata?: readonly (readonly [string, string])[] | undefined;
 }
 
 export const queuedKey = (target: string, number: number): Buffer => keyOf(TABLES.queued).text(target).number(number).end();
@@ -80,7 +89,8 @@ export function encodeEvent(event: EventRow): Buffer {
   writer.reset().u8(VERSION).text(event.name).text(event.bucket).varint(event.directory).text(event.owner).text(event.key);
   writer.varint((event.version ?? -1) + 1).varint(event.size);
   writer.text(event.etag).varint(event.timeMs).varint(event.sequence);
-  return writer.text(event.rule).text(event.user).text(event.address).text(event.requestId).copy();
+  writer.text(event.rule).text(event.user).text(event.address).text(event.requestId);
+  return (event.metadata === undefined ? writer : putMap(writer, new Map(event.metadata))).copy();
 }
 
 /** @throws DecodeError */
@@ -101,6 +111,7 @@ export function decodeEvent({ value }: Row): EventRow {
     user: reader.text(),
     address: reader.text(),
     requestId: reader.text(),
+    ...(reader.remaining > 0 && { metadata: [...getMap(reader)] }),
   }));
 }
 
@@ -112,11 +123,15 @@ const copySchema = v.object({
   revision: count,
   /** The id of the copy, once there is one. It is empty at a target without versioning. */
   id: v.optional(text),
+  lacks: v.optional(lacksSchema),
 });
 const replicationSchema = v.object({ isReplica: flag, copies: v.array(copySchema) });
 export type CopyState = Infer<typeof copySchema>;
 /** Where a version has come from, and where it goes. */
 export type ReplicationRow = Infer<typeof replicationSchema>;
+
+/** Stands for a version in the row of a key that has lost its current version, and has no new delete marker to send. */
+export const REMOVAL = Number.MAX_SAFE_INTEGER - 1;
 
 /** @param key has one character for each byte */
 export const replicationKey = (bucket: number, key: string, version: number): Buffer =>

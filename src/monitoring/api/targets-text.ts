@@ -27,6 +27,11 @@ export function refusedText({ name, failed, last_refusal: reason }: TargetReport
   return `Target "${name}" lacks ${plural(failed, 'version')} that could not be replicated.${last} Retry with: ostraka target resync`;
 }
 
+export function lacksText({ name, lacks = [] }: TargetReport): string | undefined {
+  if (lacks.length === 0) return undefined;
+  return `Target "${name}" has copies without their ${lacks.join(' and ')}, because it does not take them. Once it does, run: ostraka target resync`;
+}
+
 export function droppedText({ name, kind, dropped }: TargetReport): string {
   const cause = `The backlog of target "${name}" was full for ${plural(dropped, 'change')}, or their rows in the index were damaged.`;
   if (kind === 's3') return `${cause} A scan of the bucket will copy them`;
@@ -35,7 +40,7 @@ export function droppedText({ name, kind, dropped }: TargetReport): string {
 
 /** A target that is only behind does not affect the pool's health, because nothing is lost. */
 export function targetNotes(targets: readonly TargetReport[] = []): string[] {
-  return targets.flatMap((target) => [behindText(target), refusedText(target)]).filter((text) => text !== undefined);
+  return targets.flatMap((target) => [behindText(target), refusedText(target), lacksText(target)]).filter((text) => text !== undefined);
 }
 
 /** "raw/*.jpg", or "raw/* colour=red" */

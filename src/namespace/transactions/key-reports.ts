@@ -15,6 +15,8 @@ export interface KeyEvent extends KeyVersion {
   /** It is undefined for a removal. */
   readonly row?: InodeRow | undefined;
   readonly cause?: Cause | undefined;
+  /** The permanent removal of the current version, or of a delete marker, has left the key without a current version. */
+  readonly vacates?: 'version' | 'marker' | undefined;
 }
 
 export class KeyReports {
@@ -30,10 +32,25 @@ export class KeyReports {
     if (event !== undefined) this.events.push(event);
   }
 
-  deleted(at: Omit<KeyVersion, 'version'>, { version, cause }: DeleteOptions, { existed, marker }: Deleted): void {
+  /** Adds to the derived events, because no name or inode shows this. */
+  markerRemoved(marker: KeyVersion): void {
+    this.removed.push(marker);
+    this.events.push({ ...marker, name: 'ObjectRemoved:Delete', vacates: 'marker' });
+  }
+
+  /** @param current the key's current version before and after the deletion of a version */
+  deleted(
+    at: Omit<KeyVersion, 'version'>,
+    { version, cause }: DeleteOptions,
+    { existed, marker }: Deleted,
+    [old, row]: readonly (InodeRow | undefined)[],
+  ): void {
+    const vacates = row !== undefined ? undefined : old !== undefined ? 'version' : marker !== undefined ? 'marker' : undefined;
     const kind = cause?.way === 'lifecycle' ? 'LifecycleExpiration' : 'ObjectRemoved';
     if (version === undefined && marker !== undefined) this.only({ ...at, name: `${kind}:DeleteMarkerCreated`, version: marker, cause });
-    else this.only(existed ? { ...at, name: `${kind}:Delete`, version: version ?? 0, cause } : undefined);
+    else this.only(existed ? { ...at, name: `${kind}:Delete`, version: version ?? 0, cause, vacates } : undefined);
+    if (row !== undefined && row.version !== old?.version)
+      this.only({ ...at, name: 'ObjectCreated:Put', version: row.version, row, cause });
     if (version !== undefined && existed && at.bucket.versioning !== undefined) this.removed.push({ ...at, version });
   }
 }

@@ -1,5 +1,6 @@
 /** Passes the events of one transaction to the queues whose rules select them, and to the listeners. */
 import { Buffer } from 'node:buffer';
+import { ignoreFailure } from '../../base/errors.js';
 import {
   type CopyState,
   decodeReplication,
@@ -7,6 +8,7 @@ import {
   type EventRow,
   replicationKey,
   type ReplicationRow,
+  REMOVAL,
 } from '../../index/schema/outbox-rows.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
@@ -17,6 +19,7 @@ import { toText } from '../keys.js';
 import { readMetadata } from '../metadata.js';
 import type { KeyEvent, KeyVersion } from '../../namespace/transactions/key-reports.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
+import { EVENT_METADATA_BYTES_MAX } from './limits.js';
 import type { QueueChange } from './queues.js';
 import { admits } from './rules.js';
 
@@ -40,11 +43,14 @@ export function tagsIn(metadata: Metadata): Map<string, string> {
 
 export class Emitter {
   readonly change: MetadataTransaction;
+  /** The transaction has removed a version or a delete marker that some target still lacks. */
+  #hasForgottenPending = false;
 
   constructor(
     readonly queues: QueueChange,
     private readonly listeners: ReadonlySet<Listener>,
     private readonly timeMs: number,
+    private readonly storesMetadata: boolean,
   ) {
     this.change = queues.change;
   }
@@ -56,24 +62,27 @@ export class Emitter {
       this.change.put(replicationKey(bucket.directory, event.key, event.version), encodeReplication({ isReplica: true, copies: [] }));
     if (notification.length + replication.length + this.listeners.size === 0) return;
     const row = this.#rowOf(event);
+    const metadata = notification.length + this.listeners.size > 0 ? await this.#metadataOf(event) : undefined;
     const notified = new Set<string>();
     for (const rule of notification)
       if (!notified.has(rule.target) && selects(rule, row) && this.#takes(rule.target, bucket, false)) {
         notified.add(rule.target);
-        this.queues.append(rule.target, { ...row, rule: rule.id });
+        this.queues.append(rule.target, { ...row, rule: rule.id, ...(this.storesMetadata && { metadata }) });
       }
     if (replication.length > 0 && bucket.versioning !== undefined && cause?.isReplica !== true) await this.#replicate(event, row);
     if (this.listeners.size > 0)
       this.change.onCommit(() => {
-        for (const { directory = bucket.directory, hear } of this.listeners) if (directory === bucket.directory) hear(row);
+        for (const { directory = bucket.directory, hear } of this.listeners) if (directory === bucket.directory) hear({ ...row, metadata });
       });
   }
 
   /** Deletes the replication row of a version that is removed. */
   async forget({ bucket, key, version }: KeyVersion): Promise<void> {
     const rowKey = replicationKey(bucket.directory, key, version);
-    if ((await this.change.get(rowKey)) !== undefined)
-      this.queues.putReplication(rowKey, await readReplication(this.change, rowKey), NOT_REPLICATED);
+    if ((await this.change.get(rowKey)) === undefined) return;
+    const old = await readReplication(this.change, rowKey);
+    this.#hasForgottenPending ||= old.copies.some(({ state }) => state !== 'completed');
+    this.queues.putReplication(rowKey, old, NOT_REPLICATED);
   }
 
   /** Tells the targets of a bucket that changes will get no events. */
@@ -85,6 +94,19 @@ export class Emitter {
   #takes(name: string, bucket: Bucket, isS3: boolean): boolean {
     const target = this.queues.get(name)?.target;
     return target !== undefined && (target.kind === 's3') === isS3 && admits(target, bucket);
+  }
+
+  async #metadataOf({ name, row }: KeyEvent): Promise<EventRow['metadata']> {
+    if (row === undefined || !name.startsWith('ObjectCreated')) return undefined;
+    let bytes = 0;
+    // A damaged attribute must not refuse the change.
+    const all = await readMetadata(this.change, row).catch(ignoreFailure);
+    return (
+      all &&
+      [...all].filter(
+        ([entry, value]) => /^(content-|meta\.)/.test(entry) && (bytes += entry.length + value.length) <= EVENT_METADATA_BYTES_MAX,
+      )
+    );
   }
 
   #rowOf({ name, bucket, key, version, row, cause }: KeyEvent): EventRow {
@@ -109,17 +131,20 @@ export class Emitter {
 
   /** The version's own row says that it is pending, so a scan finds it even if the queue is full. */
   async #replicate(event: KeyEvent, row: EventRow): Promise<void> {
-    const key = replicationKey(event.bucket.directory, event.key, event.version);
-    const isChange = event.name.startsWith('ObjectTagging') || event.name.startsWith('ObjectRetention');
-    const old = isChange ? await readReplication(this.change, key) : NOT_REPLICATED;
-    const copies = makesVersion(event)
-      ? await this.#newCopies(event, row.key)
-      : old.copies
-          .filter(({ target }) => this.#takes(target, event.bucket, true))
-          .map((copy): CopyState => ({ ...copy, state: 'pending', revision: copy.revision + 1 }));
-    if (copies.length === 0) return;
-    this.queues.putReplication(key, old, { ...old, copies });
-    for (const { target } of copies) this.queues.append(target, row);
+    const { name, bucket, vacates } = event;
+    const isRemoval = vacates !== undefined && name === 'ObjectRemoved:Delete';
+    const isChange = name.startsWith('ObjectTagging') || name.startsWith('ObjectRetention');
+    if (!isRemoval && !isChange && !makesVersion(event)) return;
+    if (vacates === 'marker' && !this.#hasForgottenPending) return;
+    const version = isRemoval ? REMOVAL : event.version;
+    const key = replicationKey(bucket.directory, event.key, version);
+    // A version that becomes current again has a row already.
+    const old = await readReplication(this.change, key);
+    const wanted = isChange ? old.copies.filter(({ target }) => this.#takes(target, bucket, true)) : await this.#newCopies(event, row.key);
+    if (wanted.length === 0) return;
+    const revision = Math.max(-1, ...old.copies.map((copy) => copy.revision)) + 1;
+    this.queues.putReplication(key, old, { ...old, copies: wanted.map((copy) => ({ ...copy, state: 'pending', revision })) });
+    for (const { target } of wanted) this.queues.append(target, { ...row, version });
   }
 
   async #newCopies({ bucket, row }: KeyEvent, key: string): Promise<CopyState[]> {

@@ -69,8 +69,10 @@ async function left({ written, walks, before }: Options, emitter: Emitter, { par
   if (row && isObject(row) && isDirectory(row.mode) === isDirectory(old.mode)) return;
   const newest = bucket.versioning && (await newestOlder(emitter.change, bucket.directory, key));
   const isMarked = newest?.ino === 0 && (await olderVersion(before, bucket.directory, key, newest.version))?.order !== newest.order;
+  // The target has no copy of a file that nobody has seen under its old name.
+  const vacates = [...emitter.change.names.values()].some((each) => each.row?.ino === old.ino) ? undefined : 'version';
   if (isMarked) await emitter.raise({ name: 'ObjectRemoved:DeleteMarkerCreated', bucket, key, version: newest.version });
-  else await emitter.raise({ name: 'ObjectRemoved:Delete', bucket, key, version: old.version });
+  else await emitter.raise({ name: 'ObjectRemoved:Delete', bucket, key, version: old.version, vacates });
 }
 
 async function arrived(options: Options, emitter: Emitter, { row, to }: Renamed, names: readonly Renamed[]): Promise<void> {

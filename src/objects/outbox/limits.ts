@@ -11,8 +11,12 @@ export const LISTENERS_MAX = 256;
 export const SWEEP_MS = 50;
 /** A file that stays open gets its event once it has not changed for this long. */
 export const QUIET_MS = 60_000;
-/** A transaction of the sweep raises events for this many keys, divided by the number of targets. The longest event has 2 KiB. */
+/** A transaction of the sweep raises events for this many keys, divided by the number of targets. The longest event has 5 KiB. */
 export const STEP_EVENTS = 100;
+/** S3 allows 2 KiB of user metadata. Only the mount can write more. */
+export const EVENT_METADATA_BYTES_MAX = 3072;
+/** During a rolling upgrade, a partition asks this often whether all nodes know the feature `event-metadata`. */
+export const UPGRADE_POLL_MS = 60_000;
 /** The moved directories whose keys still need events. The events of further moves count as dropped. */
 export const WALKS_MAX = 10_000;
 /** No key lies below a longer path in a bucket, not even an escaped one. It bounds the row of a walk. */

@@ -25,7 +25,7 @@ import type { KeyReports } from '../../namespace/transactions/key-reports.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Emitter, type Listener, readReplication } from './emitter.js';
 import { raiseFileEvents } from './file-events.js';
-import { LISTENERS_MAX, STEP_EVENTS, SWEEP_MS } from './limits.js';
+import { LISTENERS_MAX, STEP_EVENTS, SWEEP_MS, UPGRADE_POLL_MS } from './limits.js';
 import { QueueChange, Queues } from './queues.js';
 import { checkedNotification, checkedReplication, rulesForScan } from './rules.js';
 import { TargetQueues } from './target-queues.js';
@@ -33,6 +33,7 @@ import { Walks } from './walks.js';
 import { WrittenFiles } from './written-files.js';
 
 export interface PoolOutboxOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'clock' | 'tasks' | 'stopped'> {
+  readonly nodesKnow: ((feature: 'event-metadata') => Promise<boolean>) | undefined;
   /** The object store is created after the outbox. */
   readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };
 }
@@ -42,6 +43,7 @@ export class PoolOutbox implements Outbox {
   readonly delivery: TargetQueues;
   readonly #options: PoolOutboxOptions;
   readonly #task: Task;
+  readonly #upgrade: Task;
   readonly #queues: Queues;
   readonly #listeners = new Set<Listener>();
   readonly #parts: Parameters<typeof raiseFileEvents>[0];
@@ -56,10 +58,22 @@ export class PoolOutbox implements Outbox {
       effect: 'writes',
       step: () => this.#sweep(),
     });
+    this.#upgrade = options.tasks.add({
+      name: 'event-metadata',
+      what: 'adding metadata to events',
+      effect: 'writes',
+      step: () => this.#addMetadata(),
+    });
     this.#queues = new Queues(metadataStore);
-    this.delivery = new TargetQueues({ metadataStore, clock, queues: this.#queues, changes: () => objects().changes });
+    this.delivery = new TargetQueues({
+      metadataStore,
+      clock,
+      queues: this.#queues,
+      changes: () => objects().changes,
+      onDefined: () => this.#addMetadata().catch((thrown: unknown) => this.#upgrade.fail(thrown)),
+    });
     const before = { inode: metadataStore.inode.bind(metadataStore), get: index.get.bind(index), scan: index.scan.bind(index) };
-    const shared = { metadataStore, activeInodes, clock, before, bucketAt: this.#watchedAt, onAdded: () => this.resume() };
+    const shared = { metadataStore, activeInodes, clock, before, bucketAt: this.#watchedAt, onAdded: () => this.#planSweep() };
     const walks = new Walks(shared);
     this.#parts = { ...shared, walks, written: new WrittenFiles({ ...shared, walks }) };
     metadataStore.hooks.raiseEvents = (change, reports) => this.#finish(change, reports);
@@ -73,8 +87,21 @@ export class PoolOutbox implements Outbox {
     await this.#parts.written.load();
   }
 
+  start(): void {
+    this.#upgrade.run();
+    this.#planSweep();
+  }
+
+  /** Gains the feature once the pool has a target for notifications, and every node could read their rows. */
+  async #addMetadata(): Promise<void> {
+    const { metadataStore, objects, nodesKnow } = this.#options;
+    if (metadataStore.features.has('event-metadata') || this.targets().every(({ kind }) => kind === 's3')) return;
+    if ((await nodesKnow?.('event-metadata')) === false) this.#upgrade.wake(UPGRADE_POLL_MS);
+    else await objects().changes.first('event-metadata', async () => undefined);
+  }
+
   /** Raises the delayed events soon, also those that the previous daemon has left. */
-  resume(): void {
+  #planSweep(): void {
     if (this.delayed > 0) this.#task.wake(SWEEP_MS);
   }
 
@@ -173,7 +200,10 @@ export class PoolOutbox implements Outbox {
     return this.#emit(change, async (emitter) => {
       const { written, walks, metadataStore } = this.#parts;
       for (const version of reports.removed) await emitter.forget(version);
-      if (!reports.isComplete) return raiseFileEvents(this.#parts, emitter);
+      if (!reports.isComplete) {
+        for (const event of reports.events) await emitter.raise(event);
+        return raiseFileEvents(this.#parts, emitter);
+      }
       for (const { parent, name } of walks.size === 0 ? [] : change.names.values()) {
         const old = await change.before((await metadataStore.dirent(parent, name))?.ino ?? 0);
         if (old !== undefined) await walks.overtake(emitter, parent, name, old);
@@ -188,7 +218,8 @@ export class PoolOutbox implements Outbox {
 
   async #emit(change: MetadataTransaction, body: (emitter: Emitter) => Promise<void>): Promise<void> {
     const queues = new QueueChange(this.#queues, change);
-    await body(new Emitter(queues, this.#listeners, Math.floor(toMs(this.#options.clock.now()))));
+    const { clock, metadataStore } = this.#options;
+    await body(new Emitter(queues, this.#listeners, Math.floor(toMs(clock.now())), metadataStore.features.has('event-metadata')));
     queues.finish();
   }
 
@@ -218,6 +249,6 @@ export class PoolOutbox implements Outbox {
     }
     const failure = ofFiles ?? ofWalks;
     if (failure !== undefined) throw failure;
-    this.resume();
+    this.#planSweep();
   }
 }

@@ -1,6 +1,6 @@
 /** Keeps the targets and the ends of their queues in memory. The rows of a queue have consecutive numbers, and leave it in order. */
 import { must } from '../../base/assert.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { CHANGE_STEP_ROWS, CHANGE_STEP_BYTES, LOG_ENTRY_BYTES_MAX } from '../../base/limits.js';
 import {
   encodeEvent,
   encodeReplication,
@@ -74,7 +74,8 @@ export class QueueChange {
 
   append(name: string, event: EventRow): void {
     const { target, first, next } = this.#existing(name);
-    if (next - first >= target.backlogMax) return this.drop(name);
+    // A step of a received stream may have more events than fit into its transaction.
+    if (next - first >= target.backlogMax || this.change.entryBytes > LOG_ENTRY_BYTES_MAX - CHANGE_STEP_BYTES) return this.drop(name);
     this.change.put(queuedKey(name, next), encodeEvent(event));
     this.#changed.set(name, { target, first, next: next + 1 });
   }

@@ -12,12 +12,15 @@ import {
   replicationKey,
   type ReplicationRow,
   type TargetRow,
+  REMOVAL,
+  parseReplicationKey,
+  replicationRange,
 } from '../../index/schema/outbox-rows.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, VersionId } from '../../namespace/api/object-store.js';
 import { FROZEN_POLL_MS } from '../limits.js';
 import { olderVersion } from '../history.js';
-import { toBytes } from '../keys.js';
+import { toBytes, toText } from '../keys.js';
 import type { ObjectChanges } from '../object-changes.js';
 import { findVersion } from '../version-store.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
@@ -30,6 +33,7 @@ export interface TargetQueuesOptions {
   readonly clock: Pick<Clock, 'now' | 'yield' | 'sleep'>;
   readonly queues: Queues;
   readonly changes: () => ObjectChanges;
+  readonly onDefined: () => Promise<void>;
 }
 
 export interface Queued {
@@ -68,9 +72,9 @@ export class TargetQueues {
   }
 
   /** Adds or replaces a target, durably. @param define receives the present row inside the transaction */
-  define(name: string, define: (old: TargetRow | undefined) => TargetRow): Promise<void> {
+  async define(name: string, define: (old: TargetRow | undefined) => TargetRow): Promise<void> {
     const { queues, changes } = this.#options;
-    return changes().first('outbox', async (change) => {
+    await changes().first('outbox', async (change) => {
       const queueChange = new QueueChange(queues, change);
       const old = queueChange.get(name)?.target;
       if (old === undefined && queues.committed.size >= TARGETS_MAX) refuse('E2BIG', `a pool has at most ${TARGETS_MAX} targets`);
@@ -80,6 +84,7 @@ export class TargetQueues {
       if (target.kind === 's3' && mayLack) queueChange.beginScan(name);
       queueChange.finish();
     });
+    await this.#options.onDefined();
   }
 
   /** Runs a transaction on a target. It is not durable yet when the promise resolves. @throws OperatingError ENOENT */
@@ -127,6 +132,20 @@ export class TargetQueues {
     return readReplication(this.#options.metadataStore.index, replicationKey(bucket.directory, toBytes(key), version));
   }
 
+  /** Reads some replication rows from a position on. Returns the keys whose removal may be unsent, and the next position. */
+  async removals(
+    { directory }: Bucket,
+    from: string,
+    version: number,
+    limit: number,
+  ): Promise<{ keys: string[]; next: { key: string; version: number } | undefined }> {
+    const range = { ...replicationRange(directory, limit + 1), start: replicationKey(directory, toBytes(from), version) };
+    const names = (await this.#options.metadataStore.index.scan(range))
+      .map((row) => parseReplicationKey(row.key))
+      .map((name) => ({ ...name, key: toText(name.key) }));
+    return { keys: names.slice(0, limit).flatMap((name) => (name.version === REMOVAL ? name.key : [])), next: names[limit] };
+  }
+
   /** Changes what is known about the copy of a version. If the version is gone, its row goes too. Returns false in that case. */
   async updateCopy(
     queues: QueueChange,
@@ -137,7 +156,8 @@ export class TargetQueues {
     const [{ change }, key] = [queues, toBytes(text)];
     const rowKey = replicationKey(bucket.directory, key, version);
     const exists =
-      (await findVersion(change, change, bucket, key, version)) ?? (await olderVersion(change, bucket.directory, key, version));
+      version === REMOVAL ||
+      ((await findVersion(change, change, bucket, key, version)) ?? (await olderVersion(change, bucket.directory, key, version)));
     const old = await readReplication(change, rowKey);
     const copy = update(old.copies.find((each) => each.target === target));
     const copies = [...old.copies.filter((each) => each.target !== target), ...(copy === undefined ? [] : [copy])];

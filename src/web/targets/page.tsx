@@ -1,6 +1,6 @@
 /** The targets of notifications and replication, with their backlogs. */
 import { useState } from 'preact/hooks';
-import { backlogText, behindText, droppedText, refusedText } from '../../monitoring/api/targets-text.js';
+import { backlogText, behindText, droppedText, refusedText, lacksText } from '../../monitoring/api/targets-text.js';
 import type { TargetReport } from '../../targets/target-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
@@ -27,7 +27,12 @@ function lookOf(target: TargetReport): [Tone, string] {
 
 function State({ target }: { readonly target: TargetReport }) {
   const [tone, word] = lookOf(target);
-  const notes = [behindText(target) ?? backlogText(target), refusedText(target), target.dropped > 0 ? droppedText(target) : undefined];
+  const notes = [
+    behindText(target) ?? backlogText(target),
+    refusedText(target),
+    lacksText(target),
+    target.dropped > 0 ? droppedText(target) : undefined,
+  ];
   return (
     <>
       <Badge tone={tone} dot>

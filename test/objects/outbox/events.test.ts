@@ -1,6 +1,7 @@
 /** Checks which events the changes through the mount and the object store leave in a queue. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { recordOf } from '../../../src/frontend/s3/events/message.js';
 import { direntKey, inodeKey } from '../../../src/index/schema/tables.js';
 import { QUIET_MS, SWEEP_MS } from '../../../src/objects/outbox/limits.js';
 import { O_WRONLY, root } from '../../namespace/fixture.js';
@@ -85,10 +86,12 @@ t.test('versions, delete markers, tags and locks have their events and ids', asy
   await store.delete(bucket, 'a', { version: ids[1], cause: { way: 'lifecycle' } });
   t.same(await named(), [
     ['ObjectRemoved:Delete', ids[2]],
+    ['ObjectCreated:Put', ids[1]],
     ['ObjectTagging:Put', ids[0]],
     ['ObjectTagging:Put', ids[1]],
     ['ObjectRetention:Put', ids[0]],
     ['LifecycleExpiration:Delete', ids[1]],
+    ['ObjectCreated:Put', ids[0]],
   ]);
 });
 
@@ -128,4 +131,17 @@ t.test('damaged rows below a moved directory cost only their own events, and are
   await rig.clock.advance(10 * SWEEP_MS);
   t.same((await rig.lines(Infinity)).sort(), ['Delete old/a', 'Delete old/d', 'Put file 1', 'Put new/a 1', 'Put new/d 1']);
   t.same([rig.namespace.outbox.delayed, rig.queues.get('hook')?.target.dropped], [0, 2]);
+});
+
+t.test('an event keeps the type and the metadata of its object, also once that is gone', async (t) => {
+  const rig = await OutboxRig.open(t);
+  await rig.objects.put('a', 'x', { metadata: new Map(Object.entries({ 'content-type': 'image/png', 'meta.job-id': '7', tags: 'a=b' })) });
+  await rig.store.delete(rig.bucket, 'a');
+  await rig.write('photos/b.txt');
+  const objects = (await rig.take()).map((event) => (recordOf(event, '') as { s3: { object: Record<string, unknown> } }).s3.object);
+  t.match(
+    objects.map(({ contentType }) => contentType),
+    ['image/png', undefined, /^text\/plain/],
+  );
+  t.same(objects[0]?.userMetadata, { 'content-type': 'image/png', 'X-Amz-Meta-Job-Id': '7' });
 });

@@ -116,7 +116,7 @@ export class TargetClient extends Session {
     const destination = {
       put,
       markDeleted: (key: string) => add(key, ''),
-      update: async () => undefined,
+      update: async () => [],
       isVersioned: async () => true,
       close,
     };

@@ -5,7 +5,7 @@ import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { spanText } from '../../../monitoring/api/copies-text.js';
-import { behindText, droppedText, refusedText } from '../../../monitoring/api/targets-text.js';
+import { behindText, droppedText, refusedText, lacksText } from '../../../monitoring/api/targets-text.js';
 import { BACKLOG_DEFAULT } from '../../../targets/limits.js';
 import { readKeyFile } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
@@ -105,7 +105,7 @@ export const target = noun('target', 'manage the servers that receive notificati
       },
     );
     for (const each of items)
-      for (const text of [behindText(each), refusedText(each), each.dropped > 0 ? droppedText(each) : undefined])
+      for (const text of [behindText(each), refusedText(each), lacksText(each), each.dropped > 0 ? droppedText(each) : undefined])
         if (text !== undefined) output.paragraph(text);
   }),
   remoteCommand('test', 'contact a target, and send it a test event', { takes: TARGET, examples: ['photos indexer'] }).action(

@@ -61,9 +61,14 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
     const decision = own && decide(call, { action: 's3:ListenBucketNotification', bucket: own });
     return decision === undefined || decision.allowed || decision.by === 'default';
   };
+  // The right to listen gives no right to read.
+  const readable = (event: EventRow): EventRow => {
+    const own = store.buckets.get(event.bucket);
+    return own && decide(call, { action: 's3:GetObject', bucket: own, key: event.key }).allowed ? event : { ...event, metadata: undefined };
+  };
   async function* lines(): AsyncGenerator<Uint8Array, void, undefined> {
     for (let sentMs = -Infinity; mayStillListen(call, keyring, bucket) && (heard.length > 0 || !state.hasMissed);) {
-      const batch = heard.splice(0, EVENTS_AT_A_TIME).filter(isShown);
+      const batch = heard.splice(0, EVENTS_AT_A_TIME).filter(isShown).map(readable);
       if (batch.length > 0) await store.settled();
       const text = batch.map((event) => `${JSON.stringify({ Records: [recordOf(event, region, true)] })}\n`).join('');
       const piece = text !== '' ? Buffer.from(text) : clock.monotonicMs() - sentMs >= pingMs ? PING : NOTHING;

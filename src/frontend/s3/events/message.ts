@@ -1,6 +1,8 @@
 /** Writes an event in the JSON of Amazon S3, for targets and for listeners. */
+import { Buffer } from 'node:buffer';
 import type { EventRow } from '../../../namespace/api/outbox.js';
 import { versionIdText } from '../../../namespace/api/version-ids.js';
+import { metadataHeaders } from '../operations/metadata.js';
 import { percentEncodePath } from '../protocol/request-uri.js';
 
 /** Names the maker of a change that no S3 request has made. */
@@ -10,6 +12,19 @@ function principalOf({ user, name }: EventRow): string {
 
 /** The number that orders the events of a key. */
 export const sequencerOf = ({ sequence }: EventRow): string => sequence.toString(16).toUpperCase().padStart(16, '0');
+
+/** MinIO adds these fields to Amazon's. It capitalises the names of user metadata, as Go does with headers. */
+function metadataOf({ key, metadata }: EventRow): object | undefined {
+  if (metadata === undefined) return undefined;
+  const userMetadata: Record<string, string> = {};
+  for (const [name, value] of Object.entries(metadataHeaders({ key, metadata: new Map(metadata) })))
+    if (typeof value === 'string')
+      userMetadata[name.startsWith('x-amz-') ? name.replace(/(^|-)[a-z]/g, (start) => start.toUpperCase()) : name] = Buffer.from(
+        value,
+        'latin1',
+      ).toString();
+  return { contentType: userMetadata['content-type'], userMetadata };
+}
 
 /** @param forMinio a listener gets MinIO's form, in which the name has the prefix "s3:" and the key is not encoded */
 export function recordOf(event: EventRow, region: string, forMinio = false): object {
@@ -31,6 +46,7 @@ export function recordOf(event: EventRow, region: string, forMinio = false): obj
         key: forMinio ? key : percentEncodePath(key).replaceAll('%20', '+'),
         size: etag === '' ? undefined : size,
         eTag: etag || undefined,
+        ...metadataOf(event),
         versionId: version === undefined ? undefined : versionIdText(version),
         sequencer: sequencerOf(event),
       },

@@ -106,7 +106,7 @@ function headerOf(entry: string): string {
 }
 
 /** Returns the headers that describe an object. The mount can store anything, so `x-amz-missing-meta` counts what had to be left out. */
-export function metadataHeaders({ key, metadata }: ObjectInfo): Record<string, string | number | undefined> {
+export function metadataHeaders({ key, metadata }: Pick<ObjectInfo, 'key' | 'metadata'>): Record<string, string | number | undefined> {
   const headers: Record<string, string | number | undefined> = { 'content-type': typeOfKey(key) };
   if (metadata.size === 0) return headers;
   const { valid, invalid } = sift(metadata);
