@@ -30,7 +30,7 @@ const retentionSchema = v.strictObject({
 });
 const versioningSchema = v.strictObject({
   state: v.optional(v.picklist(['enabled', 'suspended'])),
-  objectLock: about('Enables Object Lock, which cannot be undone.', v.optional(v.literal(true))),
+  objectLock: about('Enables Object Lock, which cannot be undone. It must be true or absent.', v.optional(v.literal(true))),
   defaultRetention: v.nullish(retentionSchema),
   bypass: about('The users who may weaken locks.', v.optional(v.picklist(BYPASS_CHOICES))),
 });

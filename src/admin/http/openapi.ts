@@ -24,6 +24,8 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
     const { type, prefixItems, ...rest } = fieldsOf(value);
     // Few generators know tuples. The items of each of ours have one type.
     if (Array.isArray(prefixItems)) return { type, ...rest, items: prefixItems.at(-1) as unknown, maxItems: prefixItems.length };
+    // Generators make a boolean constant into invalid code, or into a text.
+    if (typeof rest.const === 'boolean') return { ...rest, type: 'boolean', const: undefined };
     const format = FORMATS[String(type)];
     return name === '$schema' ? undefined : format === undefined ? value : { ...fieldsOf(value), format };
   }) as JsonSchema;

@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
-import { claimsOf, isAdministrator, personOf, userOf } from '../../frontend/s3/sso/persons.js';
+import { claimsOf, isAdministrator, personOf, userOf, audiencesOf, foreignClient } from '../../frontend/s3/sso/persons.js';
 import { clientOf } from '../../frontend/s3/sso/provider-client.js';
 import type { AccountView, Provider } from '../../namespace/api/accounts.js';
 import type { ProviderTestReport } from './settings.js';
@@ -16,6 +16,8 @@ export async function testProvider(accounts: AccountView, clock: Clock, provider
   const warnings = settings.groupMap.flatMap(({ group }) =>
     accounts.group(group) ? [] : [`the mapped group "${group}" does not exist, so its persons are refused`],
   );
+  for (const { value, group } of settings.groupMap)
+    if (value === '*') warnings.push(`the group "${group}" goes to every account that the provider admits, which may be all the world`);
   if (settings.console && page === undefined) warnings.push('the provider has no sign-in page; --no-console removes its button');
   else if (settings.console && Array.isArray(scopes)) {
     for (const scope of settings.scopes) if (!scopes.includes(scope)) warnings.push(`the provider does not list the scope "${scope}"`);
@@ -24,11 +26,16 @@ export async function testProvider(accounts: AccountView, clock: Clock, provider
   }
   const report = { provider: provider.name, issuer, key_count: keys.length, warnings, person: null };
   if (token === undefined) return report;
-  const payload = await client.verify(token.trim(), [settings.clientId, ...settings.audiences]).catch((thrown: unknown) => {
-    if (thrown instanceof S3Error) refuse('EACCES', thrown.message.replace(/^The (.*)\.$/, 'the $1'));
-    throw thrown;
-  });
-  const claims = claimsOf(provider, payload);
+  const claims = await client
+    .verify(token.trim(), audiencesOf(provider))
+    .then((payload) => claimsOf(provider, payload))
+    .catch((thrown: unknown) => {
+      if (thrown instanceof S3Error) refuse('EACCES', thrown.message.replace(/^The (.*)\.$/, 'the $1'));
+      throw thrown;
+    });
+  const foreign = foreignClient(provider, claims);
+  if (foreign !== undefined)
+    warnings.push(`the token gets no group and no policy, because --audience does not name its client "${foreign}"`);
   const { name: user, groups, policies } = userOf(accounts, provider, claims);
   const { shownName: name } = personOf(provider, claims);
   return {

@@ -16,7 +16,7 @@ const OPTIONS = {
   '--secret-file <FILE>': 'read the client secret from this file, or - for standard input',
   '--label <TEXT>': "the provider's name on the sign-in button",
   '--scope <SCOPE>': names('ask for this scope (default: openid, profile, email)'),
-  '--audience <TEXT>': repeated('let STS accept tokens for this audience too'),
+  '--audience <TEXT>': repeated('let STS accept tokens for this audience, or issued to this client, too'),
   '--name-claim <CLAIM>': 'the claim that names a person in the audit log (default: preferred_username)',
   '--groups-claim <CLAIM>': "the claim that lists a person's groups (default: groups)",
   '--policy-claim <CLAIM>': "the claim that lists a person's policies (default: policy)",

@@ -10,7 +10,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import type { Provider } from '../../../namespace/api/accounts.js';
 import type { Claims } from '../api/caller.js';
-import { isPermitted } from './issuers.js';
+import { isPermitted, GOOGLE } from './issuers.js';
 import { SIGN_IN_SECONDS, SIGN_INS_MAX } from './limits.js';
 import { claimsOf } from './persons.js';
 import { clientOf, providerFailure } from './provider-client.js';
@@ -55,7 +55,8 @@ export function beginSignIn(
       nonce,
       code_challenge: await oidc.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
-      ...(again && { prompt: 'login' }),
+      // Google does not offer "login".
+      ...(again && { prompt: provider.settings.issuer === GOOGLE ? 'select_account' : 'login' }),
     });
     if (!isPermitted(url, provider.settings)) throw new ProviderError("the provider's sign-in page does not use https");
     return { url: url.href, flow };
@@ -73,7 +74,7 @@ export function finishSignIn(
   { redirectUri, flow, query }: { readonly redirectUri: string; readonly flow: string; readonly query: string },
 ): Promise<Claims> {
   return askProvider(provider, async () => {
-    const [client, { clientId, groupsClaim }] = [clientOf(provider, clock), provider.settings];
+    const [client, { clientId, groupsClaim, policyClaim }] = [clientOf(provider, clock), provider.settings];
     const { state, nonce, verifier } = secretsOf(provider, flow, redirectUri);
     const url = Object.assign(new URL(redirectUri), { search: query });
     if (url.searchParams.get('state') !== state || !(clock.now().seconds < parseInt(flow)))
@@ -86,6 +87,19 @@ export function finishSignIn(
     const claims = claimsOf(provider, payload);
     // Many providers leave the groups out of an ID token that comes with an access token.
     if (claims.has(groupsClaim) || configuration.serverMetadata().userinfo_endpoint === undefined) return claims;
-    return claimsOf(provider, { ...(await oidc.fetchUserInfo(configuration, tokens.access_token, payload.sub ?? '')), ...payload });
+    const more = await oidc.fetchUserInfo(configuration, tokens.access_token, payload.sub ?? '').catch((thrown: unknown) => {
+      // Entra ID and AD FS refuse an access token that is meant for another API.
+      const { status } =
+        thrown instanceof oidc.ClientError && thrown.cause instanceof Response ? thrown.cause : (thrown as { status?: unknown });
+      if (status !== 401 && status !== 403) throw thrown;
+      const [claim, option] = groupsClaim === '' ? [policyClaim, '--policy-claim'] : [groupsClaim, '--groups-claim'];
+      if (claim === '' || claims.has(claim)) return {};
+      return refuse(
+        'EACCES',
+        `the ID token lacks the claim "${claim}", and the provider refuses to tell it`,
+        `Let the provider put it into the ID token, or give ${option} '' if it is not used.`,
+      );
+    });
+    return claimsOf(provider, { ...more, ...payload });
   });
 }

@@ -5,6 +5,7 @@ import { isLoopbackHost } from '../../../base/net/proxies.js';
 import type { Provider } from '../../../namespace/api/accounts.js';
 import { ACCOUNT } from '../policy/arns.js';
 
+export const GOOGLE = 'https://accounts.google.com';
 export const DISCOVERY_PATH = '/.well-known/openid-configuration';
 
 /** Returns an issuer without its scheme and a final slash. ARNs and condition keys have this form, and no two providers share it. */

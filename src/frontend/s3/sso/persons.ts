@@ -4,6 +4,7 @@ import { policyName } from '../../../objects/accounts/policy-names.js';
 import { hasPolicy } from '../../../objects/accounts/references.js';
 import { BUILT_IN_POLICY_NAMES, type AccountView, type Provider, type User } from '../../../namespace/api/accounts.js';
 import type { Claims, Person } from '../api/caller.js';
+import { S3Error } from '../protocol/errors.js';
 import { percentEncode } from '../protocol/request-uri.js';
 import { SUBJECT_CHARS_MAX } from './limits.js';
 
@@ -18,8 +19,16 @@ function memberAt(payload: unknown, path: string): unknown {
   return member(payload, path) ?? path.split('.').reduce(member, payload);
 }
 
+/** Entra ID sends only a reference if a person has more than 200 groups. One of those may hold a Deny. @throws S3Error */
+function checkComplete(payload: object, claim: string): void {
+  const isElsewhere = memberAt(memberAt(payload, '_claim_names'), claim) ?? memberAt(payload, `_claim_names.${claim.split('.')[0] ?? ''}`);
+  if (isElsewhere !== undefined || (claim === 'groups' && [true, 'true'].some((yes) => yes === memberAt(payload, 'hasgroups'))))
+    throw new S3Error('AccessDenied', `The token leaves out values of the claim "${claim}", so the person's rights are unknown.`);
+}
+
 /** Keeps the claims that a policy can test, and the nested ones that the provider's settings name, such as realm_access.roles. */
 export function claimsOf({ settings }: Provider, payload: object): Claims {
+  for (const claim of [settings.groupsClaim, settings.policyClaim]) checkComplete(payload, claim);
   const named = [settings.nameClaim, settings.groupsClaim, settings.policyClaim].filter((name) => name !== '');
   const members: [string, unknown][] = [
     ...Object.entries(payload),
@@ -36,12 +45,26 @@ export function claimsOf({ settings }: Provider, payload: object): Claims {
 
 export const valuesOf = (claims: Claims, name: string): string[] => (name === '' ? [] : [claims.get(name) ?? []].flat());
 
+export const audiencesOf = ({ settings }: Provider): string[] => [settings.clientId, ...settings.audiences];
+
+/**
+ * Returns the client to which a token was issued, unless the operator has named it. The audience proves nothing then: at Google, anybody's
+ * service account can choose it. Entra ID 1.0, RFC 9068 and Okta have their own names for `azp`.
+ */
+export function foreignClient(provider: Provider, claims: Claims): string | undefined {
+  const [client] = ['azp', 'appid', 'client_id', 'cid'].flatMap((claim) => valuesOf(claims, claim));
+  return client === undefined || audiencesOf(provider).includes(client) ? undefined : client;
+}
+
 /** Keycloak writes a group as its path. Only the slash of a group at the top is dropped, so that /other/staff is not staff. */
 const groupValues = ({ settings }: Provider, claims: Claims): string[] =>
   valuesOf(claims, settings.groupsClaim).flatMap((value) => (/^\/[^/]+$/.test(value) ? [value, value.slice(1)] : [value]));
 
 export function isAdministrator(provider: Provider, claims: Claims): boolean {
-  return groupValues(provider, claims).some((value) => provider.settings.adminGroups.includes(value));
+  return (
+    foreignClient(provider, claims) === undefined &&
+    groupValues(provider, claims).some((value) => provider.settings.adminGroups.includes(value))
+  );
 }
 
 export function personOf({ name, settings }: Provider, claims: Claims): Person {
@@ -68,8 +91,8 @@ export function userOf(accounts: Pick<AccountView, 'group' | 'policy'>, provider
   const spellings = (name: string): string[] =>
     BUILT_IN_POLICY_NAMES.includes(policyName(name)) ? [`minio-${name}`, policyName(name)] : [name];
   const spelled = named.flatMap((name) => spellings(name).find((each) => hasPolicy(accounts, each)) ?? []);
-  const policies = [...new Set(spelled)];
-  return { name: `sso:${provider.name}:${id}`, uid, gid, groups, policies, disabled: false };
+  const rights = foreignClient(provider, claims) === undefined ? { groups, policies: [...new Set(spelled)] } : { groups: [], policies: [] };
+  return { name: `sso:${provider.name}:${id}`, uid, gid, ...rights, disabled: false };
 }
 
 /**

@@ -13,7 +13,7 @@ import { printable } from '../../../base/printable.js';
 import type { AccountView, Provider } from '../../../namespace/api/accounts.js';
 import type { ProviderKeys } from '../api/shared-load.js';
 import { S3Error } from '../protocol/errors.js';
-import { DISCOVERY_PATH, issuerName } from './issuers.js';
+import { DISCOVERY_PATH, issuerName, GOOGLE } from './issuers.js';
 import { CLOCK_TOLERANCE_SECONDS, KEYS_FRESH_MS, KEYS_USABLE_MS, REFETCH_MS_MIN } from './limits.js';
 import { ProviderError, providerFetch } from './provider-fetch.js';
 
@@ -23,6 +23,8 @@ const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256
 const KEYS_TRIED_MAX = 8;
 /** A provider's error description can be of any length. */
 const REASON_CHARS_MAX = 200;
+
+const CLIENT_HINT = 'The client id or the client secret may be wrong, or the provider may need another --client-auth.';
 
 const keySetSchema = v.pipe(
   v.string(),
@@ -42,12 +44,20 @@ export function providerFailure(thrown: unknown, step: string): OperatingError {
   for (const each of [thrown, cause]) if (each instanceof OperatingError) return each;
   if (thrown instanceof oidc.ResponseBodyError || thrown instanceof oidc.AuthorizationResponseError) {
     const reason = printable([thrown.error, thrown.error_description].filter(Boolean).join(': ').slice(0, REASON_CHARS_MAX));
-    return new OperatingError('EACCES', `the provider has refused ${step} (${reason})`);
+    return new OperatingError('EACCES', `the provider has refused ${step} (${reason})`, {
+      hint: thrown.error === 'invalid_client' ? CLIENT_HINT : undefined,
+    });
   }
   if (thrown instanceof oidc.WWWAuthenticateChallengeError)
-    return new OperatingError('EACCES', `the provider has refused ${step}`, { hint: 'The client id or the client secret may be wrong.' });
+    return new OperatingError('EACCES', `the provider has refused ${step}`, { hint: CLIENT_HINT });
   const detail = cause instanceof Error ? cause.message : cause instanceof Response ? `the status is ${cause.status}` : message;
   return new ProviderError(`${step} has failed: ${detail.slice(0, REASON_CHARS_MAX)}`);
+}
+
+/** The library also encodes "-", ".", "_" and "~", and Google decodes nothing. A provider that does decode reads both forms alike. */
+function basicAuthentication(secret: string): oidc.ClientAuth {
+  return (_server, { client_id: id }, _body, headers) =>
+    headers.set('authorization', `Basic ${btoa(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`)}`);
 }
 
 function refusalOf(thrown: unknown): S3Error {
@@ -100,7 +110,7 @@ export class ProviderClient {
     const { provider, clock } = this;
     const { issuer, clientId, clientAuth } = provider.settings;
     const secret = provider.secrets?.clientSecret ?? '';
-    const authentication = secret === '' ? oidc.None() : (clientAuth === 'post' ? oidc.ClientSecretPost : oidc.ClientSecretBasic)(secret);
+    const authentication = secret === '' ? oidc.None() : (clientAuth === 'post' ? oidc.ClientSecretPost : basicAuthentication)(secret);
     const client = { [oidc.clockTolerance]: CLOCK_TOLERANCE_SECONDS };
     const configuration = await oidc.discovery(new URL(issuer + DISCOVERY_PATH), clientId, client, authentication, {
       [oidc.customFetch]: (url, request) => providerFetch(provider, clock, url, request),
@@ -108,12 +118,18 @@ export class ProviderClient {
       execute: [oidc.allowInsecureRequests],
     });
     const { issuer: named, jwks_uri: keysUrl } = configuration.serverMetadata();
+    if (named.includes('{tenantid}'))
+      throw new ProviderError('this address stands for all tenants of Entra ID', "Put your tenant's id into it.");
     if (named !== issuer && named !== `${issuer}/`)
       throw new ProviderError(`the provider calls itself ${named.slice(0, REASON_CHARS_MAX)}, not ${issuer}`, 'Add it under that address.');
     if (typeof keysUrl !== 'string') throw new ProviderError('the provider does not say where its keys are');
-    const response = await providerFetch(provider, clock, keysUrl, { method: 'GET', headers: { accept: 'application/json' } });
+    const response = await providerFetch(provider, clock, keysUrl, {
+      method: 'GET',
+      headers: { accept: 'application/jwk-set+json, application/json' },
+    });
     const parsed = v.safeParse(keySetSchema, await response.text());
-    if (!response.ok || !parsed.success) throw new ProviderError('the provider publishes no keys');
+    if (!response.ok) throw new ProviderError(`the provider publishes no keys: the status is ${response.status}`);
+    if (!parsed.success) throw new ProviderError('the provider publishes no keys');
     return {
       configuration,
       issuer: named,
@@ -146,7 +162,8 @@ export class ProviderClient {
   async #verifyWith({ issuer, keys }: ProviderKeys, token: string, audience: string[]): Promise<jose.JWTPayload> {
     const options = {
       algorithms: ALGORITHMS,
-      issuer,
+      // Google also names itself without the scheme.
+      issuer: issuer === GOOGLE ? [issuer, issuerName(issuer)] : issuer,
       audience,
       requiredClaims: ['exp'],
       clockTolerance: CLOCK_TOLERANCE_SECONDS,

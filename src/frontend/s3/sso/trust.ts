@@ -11,12 +11,15 @@ import type { ConditionKey, KeyReference } from '../policy/keys.js';
 import { EVALUATION_STEPS_MAX } from '../policy/limits.js';
 import type { Evaluation, Question } from '../policy/question.js';
 import { issuerName, PROVIDER_ARN_PREFIX } from './issuers.js';
+import { foreignClient } from './persons.js';
 
 interface TrustStatement {
   readonly effect: 'Allow' | 'Deny';
   /** The name of the provider's issuer. */
   readonly issuer: string;
   readonly conditions: readonly Condition[];
+  /** A condition tests a claim that the asking client cannot choose. */
+  readonly testsToken: boolean;
 }
 
 const ACTION = 'sts:AssumeRoleWithWebIdentity';
@@ -52,8 +55,15 @@ function parseStatement(json: unknown, refuse: Refuse): TrustStatement {
   const issuer = issuerOf(members.get('Principal'), refuse);
   const actions = stringsOf(members.get('Action') ?? refuse('Action is missing'), refuse).filter((action) => !HARMLESS.test(action));
   if (actions.length === 0 || !actions.every((action) => COVERING.test(action))) refuse(`Action must be "${ACTION}"`);
-  const scope = { hasVariables: true, usedKeys: new Set<ConditionKey>(), refuse, keyOf: (text: string) => keyOf(text, issuer, refuse) };
-  return { effect, issuer, conditions: members.has('Condition') ? parseConditions(members.get('Condition'), scope) : [] };
+  let testsToken = false;
+  const noted = (text: string): KeyReference => {
+    const found = keyOf(text, issuer, refuse);
+    testsToken ||= found.key === 'jwt:' && found.tag !== 'aud';
+    return found;
+  };
+  const scope = { hasVariables: true, usedKeys: new Set<ConditionKey>(), refuse, keyOf: noted };
+  const conditions = members.has('Condition') ? parseConditions(members.get('Condition'), scope) : [];
+  return { effect, issuer, conditions, testsToken };
 }
 
 /** @throws PolicyError */
@@ -100,7 +110,10 @@ export function mayAssume(accounts: Pick<AccountView, 'trustPolicy'>, role: Role
     key !== 'jwt:' ? sessionName : tag === AUTHORISED_PARTY ? (claims.get('azp') ?? claims.get('aud')) : claims.get(tag);
   const question: Question = { action: 'sts:AssumeRole', resource: roleArn(role.name), principal: undefined, value };
   const evaluation: Evaluation = { question, stepsLeft: EVALUATION_STEPS_MAX };
+  // Only a statement that tests the token can admit one of another client.
+  const isOwn = foreignClient(provider, claims) === undefined;
   const effects = statements
+    .filter(({ effect, testsToken }) => isOwn || testsToken || effect === 'Deny')
     .filter(
       ({ issuer, conditions }) => issuer === issuerName(provider.settings.issuer) && conditions.every(({ holds }) => holds(evaluation)),
     )

@@ -12,7 +12,7 @@ import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { providerArn, PROVIDER_ARN_PREFIX } from '../sso/issuers.js';
 import { IDENTITY_TOKEN_CHARS_MAX, WEB_TOKEN_CHARS_MAX } from '../sso/limits.js';
-import { claimsOf, hasRights, personOf, userOf, valuesOf } from '../sso/persons.js';
+import { claimsOf, hasRights, personOf, userOf, valuesOf, audiencesOf, foreignClient } from '../sso/persons.js';
 import { mayAssume, type Applicant } from '../sso/trust.js';
 import { issueWebToken, newTemporaryKeyId } from '../sso/web-token.js';
 import { durationOf, invalid, sessionPoliciesOf } from './parameters.js';
@@ -48,8 +48,6 @@ function wantedRole(arn = ''): string | undefined {
   return name;
 }
 
-const audiencesOf = ({ settings }: Provider): string[] => [settings.clientId, ...settings.audiences];
-
 /** The client is not told why a provider fails, because that names addresses of the operator's network. */
 async function verify(
   { accounts, clock, providerKeys }: Context,
@@ -75,7 +73,9 @@ async function verify(
 function authorise(accounts: AccountView, { notes }: S3Request, name: string | undefined, applicant: Applicant): Role | undefined {
   const role = name === undefined ? undefined : accounts.role(name);
   if (name === undefined ? hasRights(accounts, applicant.user) : role !== undefined && mayAssume(accounts, role, applicant)) return role;
-  if (name === undefined) notes.refusal = "the token's claims name no group and no policy of this pool, or a mapped group is missing";
+  if (name === undefined && foreignClient(applicant.provider, applicant.claims) !== undefined)
+    notes.refusal = 'the token was issued to a client that --audience does not name';
+  else if (name === undefined) notes.refusal = "the token's claims name no group and no policy of this pool, or a mapped group is missing";
   else notes.refusal = role === undefined ? 'the role does not exist' : 'the role does not trust this person';
   throw new S3Error('AccessDenied', `Not authorized to perform sts:${WEB_IDENTITY_ACTION}.`);
 }

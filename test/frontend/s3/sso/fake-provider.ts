@@ -49,6 +49,9 @@ export class FakeProvider {
   #answer(path: string, response: ServerResponse): void {
     this.asked.push(path);
     if (this.fault !== undefined) return this.fault(response);
+    // Like Kubernetes, it offers its keys only under this type.
+    if (path === '/realm/keys' && response.req.headers.accept?.includes('application/jwk-set+json') !== true)
+      return void response.writeHead(406).end();
     const keys = this.keys.map(({ kid, publicKey }) => ({ ...publicKey.export({ format: 'jwk' }), kid }));
     const document = path === '/realm/keys' ? { keys } : { issuer: this.issuer, jwks_uri: `${this.issuer}/keys`, ...this.metadata };
     response.setHeader('content-type', 'application/json').end(JSON.stringify(document));

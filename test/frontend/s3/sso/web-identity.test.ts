@@ -228,6 +228,11 @@ t.test("a role's trust policy decides who may assume it", async (t) => {
     [await put(client), await outcome({ groups: 'writers' }, job), await outcome({ sub: 'job:2' }, job)],
     ['InvalidToken', 'AccessDenied', 'ok'],
   );
+  const robot = { sub: 'job:2', azp: 'robot', groups: 'writers' };
+  await trust({ ...jobs, Condition: undefined });
+  t.same([await outcome({}, job), await outcome(robot, job)], ['ok', 'AccessDenied'], 'another client needs a condition');
+  await trust(statement('Allow', { StringEquals: { 'jwt:sub': 'job:2' } }));
+  t.equal(await outcome(robot, job), 'ok');
   await trust({ ...jobs, Principal: { Federated: 'other.example' }, Condition: undefined });
   t.equal(await outcome({ sub: 'job:2' }, job), 'AccessDenied', 'the trust in another provider does not count');
   await trust(jobs);
@@ -328,4 +333,17 @@ t.test('the settings of a provider are checked', async (t) => {
     () => issuerOf('https://login.example', { ca: '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----' }),
     /not a certificate/,
   );
+});
+
+t.test('a token of another client, or without all its groups, gets nothing', async (t) => {
+  await configure({ groupMap: [{ value: '*', group: 'staff' }], audiences: ['known'] });
+  for (const claims of [
+    { azp: 'other' },
+    { appid: 'other' },
+    { client_id: 'other' },
+    { _claim_names: { groups: 'src1' } },
+    { hasgroups: true },
+  ])
+    t.equal(await outcome({ policy: 'read-only', ...claims }), 'AccessDenied', JSON.stringify(claims));
+  for (const claims of [{ azp: CLIENT }, { azp: 'known' }, { _claim_names: { address: 'src1' } }]) t.equal(await outcome(claims), 'ok');
 });
