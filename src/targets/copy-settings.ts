@@ -3,7 +3,7 @@ import * as s3 from '@aws-sdk/client-s3';
 import { asOperatingError, type OperatingError } from '../base/errors.js';
 import { isTransient, statusOf } from '../disk/s3/failures.js';
 import { objectTags } from '../frontend/s3/protocol/tags.js';
-import type { Lock, Retention } from '../namespace/api/locks.js';
+import type { Retention } from '../namespace/api/locks.js';
 import type { ObjectInfo } from '../namespace/api/object-store.js';
 
 export const MODES = { governance: 'GOVERNANCE', compliance: 'COMPLIANCE' } as const;
@@ -47,7 +47,7 @@ export async function copyTags({ name, call }: Copy, { metadata }: ObjectInfo): 
 }
 
 /** It never shortens or weakens a retention. @param isNew the copy cannot have a legal hold that must be lifted */
-export async function copyLock({ name, call }: Copy, lock: Lock, nowMs: number, isNew: boolean): Promise<void> {
+export async function copyLock({ name, call }: Copy, lock: ObjectInfo['lock'], nowMs: number, isNew: boolean): Promise<void> {
   const found = await call((sdk, options) => sdk.send(new s3.HeadObjectCommand(name), options)).catch(unknownIfDenied);
   if (lock.legalHold !== (found?.ObjectLockLegalHoldStatus === 'ON') || (found === undefined && !isNew)) {
     const LegalHold = { Status: lock.legalHold ? 'ON' : 'OFF' } as const;

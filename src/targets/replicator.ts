@@ -112,7 +112,7 @@ export class Replicator implements Sender {
     const { id, lacks = [] } = outcome instanceof OperatingError ? copy : outcome;
     const next = (old: CopyState | undefined): CopyState | undefined => {
       const state = refusal ? 'failed' : old?.revision === copy.revision ? 'completed' : 'pending';
-      if (old === undefined || (name.version === REMOVAL && state === 'completed')) return undefined;
+      if (old === undefined || (name.version === REMOVAL && state === 'completed' && lacks.length === 0)) return undefined;
       // A version that has become current again meanwhile has lost its id, and needs a new copy.
       const keepsId = name.version !== REMOVAL && (copy.id === undefined || old.id !== undefined);
       return { ...this.#fresh(old), state, ...(keepsId && { id }), ...(lacks.length > 0 && { lacks: [...lacks] }) };
@@ -146,14 +146,10 @@ export class Replicator implements Sender {
 
   async #transfer({ bucket, key, version }: VersionName, id: string | undefined): Promise<Sent> {
     const { store, destination, target } = this.#options;
+    if (version === REMOVAL) return (await store.head(bucket, key)) === undefined ? this.#sendRemoval(key) : { id };
     const reader = await store.open(bucket, key, version);
-    if (reader === undefined) {
-      const isDeleted = async (): Promise<boolean> =>
-        version === REMOVAL
-          ? (await store.head(bucket, key)) === undefined
-          : (await store.versions.marker(bucket, key, version)) !== undefined;
-      return { id: id ?? ((await isDeleted()) ? await destination.markDeleted(key) : undefined) };
-    }
+    if (reader === undefined)
+      return { id: id ?? ((await store.versions.marker(bucket, key, version)) && (await destination.markDeleted(key))) };
     try {
       const { info } = reader;
       if (info.customerKey !== undefined) throw new VersionFailure('ENOKEY', 'only its S3 client has the key (SSE-C)');
@@ -171,6 +167,15 @@ export class Replicator implements Sender {
     } finally {
       await reader.close();
     }
+  }
+
+  /** The pool keeps nothing of a version that is removed permanently, so the target must not lose its copy as well. */
+  async #sendRemoval(key: string): Promise<Sent> {
+    const { destination } = this.#options;
+    const isVersioned = await destination.isVersioned().catch((thrown: unknown) => {
+      if (statusOf(asOperatingError(thrown)) !== 403 && !isFinal(asOperatingError(thrown))) throw thrown;
+    });
+    return isVersioned === true ? { id: await destination.markDeleted(key) } : { id: undefined, lacks: ['deletions'] };
   }
 
   /** A copy becomes the current version at the target. If the target has a newer one already, that is sent again afterwards. */

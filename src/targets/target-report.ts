@@ -16,7 +16,7 @@ export const targetReportSchema = v.object({
   dropped: about('The changes that have found the backlog full.', count),
   failed: about('The versions that could not be replicated.', count),
   last_refusal: about('The reason for the latest of those.', v.nullable(text)),
-  lacks: about('What the target has not taken with some copies: `locks` or `tags`.', v.optional(texts)),
+  lacks: about('What the target has not taken: `locks`, `tags` or `deletions`.', v.optional(texts)),
   scanning: about('The bucket is being searched for versions that lack a copy.', flag),
   failure: about('It is null unless the last delivery failed.', v.nullable(v.object({ since: count, message: text }))),
 });

@@ -119,7 +119,12 @@ t.test('versions from both front ends arrive in order, with metadata, parts, tag
   const [, copy] = (await far.store.versions.of(far.bucket(), 'a', 9)).reverse();
   t.equal((await far.store.head(far.bucket(), 'a', copy?.version))?.metadata.get('tags'), 'n=2');
   t.same((await far.store.head(far.bucket(), '../odd//key ?'))?.lock, { retention: later, legalHold: false });
-  t.ok(await far.store.head(far.bucket(), 'large'), 'a permanent deletion is not replicated');
+  const large = await far.store.versions.of(far.bucket(), 'large', 9);
+  t.same(
+    large.map(({ isMarker }) => isMarker),
+    [true, false],
+    'a permanent deletion hides the copy, and keeps it',
+  );
   t.equal((await rowsByTable(objects.pool.index)).get('Z')?.length, (await near.history()).length, 'each version has one row');
 });
 
@@ -212,8 +217,10 @@ t.test('a full resync refills a rebuilt peer with its own versions too, once and
   await two.store.delete(two.bucket(), 'gone');
   await two.drain();
   const before = await one.history();
+  await two.rule({ enabled: false });
   for (const key of ['both', 'gone'])
     for (const { version } of await two.store.versions.of(two.bucket(), key, 9)) await two.store.delete(two.bucket(), key, { version });
+  await two.rule({ existing: false });
   await one.service.resync('far', true);
   await two.objects.put('later', 'x');
   for (const site of [one, two, one, two]) {
@@ -271,7 +278,7 @@ t.test('a denied version fails only if the target accepts other requests', async
     return 'id';
   };
   const destination = {
-    ...{ put: ({ info }: ObjectReader) => answer(info.key), markDeleted: answer, update: async () => undefined, close: () => undefined },
+    ...{ put: ({ info }: ObjectReader) => answer(info.key), markDeleted: answer, update: async () => [], close: () => undefined },
     isVersioned: () => answer('versioning').then(() => true),
   };
   const replicator = new Replicator({
@@ -327,4 +334,15 @@ t.test('a target that ignores tags and locks is found out, and a version that it
   await near.drain();
   t.same([await near.status('a'), await near.status('refused')], ['COMPLETED', 'FAILED']);
   t.match((await near.service.reports())[0], { failed: 1, last_refusal: /refused/, lacks: ['locks', 'tags'] });
+});
+
+t.test('a permanent deletion never takes the only copy from a target without versioning', async (t) => {
+  const [near, server] = [await openSite(t), await ServerRig.open(t)];
+  await near.aim({ server });
+  await near.rule();
+  await near.objects.put('a');
+  await near.drain();
+  await near.store.delete(near.bucket(), 'a', { version: (await near.store.head(near.bucket(), 'a'))?.version });
+  await near.drain();
+  t.same([await server.objects.list(), (await near.service.reports())[0]?.lacks], [['a'], ['deletions']]);
 });

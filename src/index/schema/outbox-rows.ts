@@ -13,7 +13,7 @@ const writer = new ByteWriter(512);
 
 export const TARGET_KINDS = ['webhook', 'nats', 's3'] as const;
 
-const lacksSchema = v.array(v.picklist(['locks', 'tags']));
+const lacksSchema = v.array(v.picklist(['deletions', 'locks', 'tags']));
 /** What a target has not taken with a copy. */
 export type Lack = Infer<typeof lacksSchema>[number];
 

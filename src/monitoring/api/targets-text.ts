@@ -29,7 +29,10 @@ export function refusedText({ name, failed, last_refusal: reason }: TargetReport
 
 export function lacksText({ name, lacks = [] }: TargetReport): string | undefined {
   if (lacks.length === 0) return undefined;
-  return `Target "${name}" has copies without their ${lacks.join(' and ')}, because it does not take them. Once it does, run: ostraka target resync`;
+  const clauses = lacks.map((lack) =>
+    lack === 'deletions' ? 'shows no versioning, so it keeps keys that were removed permanently' : `has copies without their ${lack}`,
+  );
+  return `Target "${name}" ${clauses.join(', and ')}. Once its bucket and its key allow more, run: ostraka target resync`;
 }
 
 export function droppedText({ name, kind, dropped }: TargetReport): string {

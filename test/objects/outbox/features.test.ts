@@ -31,7 +31,7 @@ t.test('a rollback keeps the present rules, and forgets the copies of the versio
   t.match(await rollBack(rig.objects.pool, 's'), { failed: 0, omitted: 0 });
   t.same(rulesOf(rig.bucket), rules);
   t.same((await rig.lines()).sort(), ['Delete a', 'Delete a', 'Delete b']);
-  t.equal(await copyRows(), 0);
+  t.equal(await copyRows(), 2, 'only the removal of each key remains to be sent');
 });
 
 t.test('a bucket that is made again, or arrives in a stream, says that it has lost its rules', async (t) => {

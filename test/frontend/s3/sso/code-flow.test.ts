@@ -8,6 +8,7 @@ import { FakeProvider } from './fake-provider.js';
 const [clientId, redirectUri] = ['12-ab.apps.example', 'http://127.0.0.1/sso/callback'];
 const idp = await FakeProvider.start(t);
 idp.metadata = Object.fromEntries(['authorization', 'token', 'userinfo'].map((name) => [`${name}_endpoint`, `${idp.issuer}/${name}`]));
+Object.assign(idp.metadata, { id_token_signing_alg_values_supported: ['ES256'] });
 
 async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
   const secrets = { clientSecret: change.clientSecret ?? 'top-se_cr~et', tokenSecret: 'token' };
@@ -29,7 +30,7 @@ async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
 
 t.test('a provider need not decode the credentials of the client', async (t) => {
   t.same((await signIn({})).get('groups'), ['staff']);
-  await t.rejects(signIn({}, { clientSecret: 'wrong' }), { hint: /--client-auth/ });
+  await t.rejects(signIn({}, { clientSecret: 'wrong' }), { code: 'EACCES', hint: /--client-auth/ });
 });
 
 t.test('a refusal at userinfo matters only if the rights could depend on it', async (t) => {
