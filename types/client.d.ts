@@ -506,6 +506,8 @@ export interface Operations {
         failed: number;
         /** The reason for the latest of those. */
         last_refusal: string | null;
+        /** What the target has not taken: `locks`, `tags` or `deletions`. */
+        lacks?: ReadonlyArray<string>;
         /** The bucket is being searched for versions that lack a copy. */
         scanning: boolean;
         /** It is null unless the last delivery failed. */
@@ -3442,6 +3444,8 @@ export interface Operations {
       rootUser?: string;
       /** Overwrites the accounts that differ from those in the archive. */
       replace?: boolean;
+      /** Disables the keys of imported users that the archive lacks. */
+      disableMissing?: boolean;
       dryRun?: boolean;
       /** The owner of the files that are stored through S3. */
       uid?: number;
@@ -3456,11 +3460,13 @@ export interface Operations {
         unchanged: number;
         skipped: number;
       }>;
+      /** The valid keys of imported users that the archive lacks. MinIO may have revoked them. */
+      missing?: ReadonlyArray<string>;
       /** What was not imported, with the reason. */
       skipped: ReadonlyArray<string>;
       /** What was imported with a difference. */
       warnings: ReadonlyArray<string>;
-      /** The number of further sentences, for which the two lists have no room. */
+      /** The number of further sentences, for which the lists have no room. */
       omitted: number;
     };
   };
@@ -4430,8 +4436,8 @@ export interface Operations {
       gid?: number;
       versioning?: {
         state?: "enabled" | "suspended";
-        /** Enables Object Lock, which cannot be undone. */
-        objectLock?: true;
+        /** Enables Object Lock, which cannot be undone. It must be true or absent. */
+        objectLock?: boolean;
         defaultRetention?: {
           mode: "governance" | "compliance";
           count: number;
@@ -4588,8 +4594,8 @@ export interface Operations {
       private?: boolean;
       versioning?: {
         state?: "enabled" | "suspended";
-        /** Enables Object Lock, which cannot be undone. */
-        objectLock?: true;
+        /** Enables Object Lock, which cannot be undone. It must be true or absent. */
+        objectLock?: boolean;
         defaultRetention?: {
           mode: "governance" | "compliance";
           count: number;
@@ -5197,6 +5203,14 @@ export interface Operations {
       } | null;
       /** Neither a policy nor an ACL lets a visitor read objects. */
       private: boolean;
+      /** The files that other users may not read in the mount. */
+      private_files?: {
+        served: boolean;
+        /** The first few. */
+        keys: ReadonlyArray<string>;
+        /** There are no others. */
+        complete: boolean;
+      };
     };
   };
   /** Store the website configuration of a bucket; without `document`, remove it. */
@@ -5205,6 +5219,8 @@ export interface Operations {
       bucket: string;
       /** The configuration, as the JSON text that the AWS CLI takes. */
       document?: string;
+      /** Whether visitors get the files that other users may not read in the mount. Without `document`, only this changes. */
+      servePrivateFiles?: boolean;
     };
     answer: {
       bucket: string;
@@ -5236,6 +5252,14 @@ export interface Operations {
       } | null;
       /** Neither a policy nor an ACL lets a visitor read objects. */
       private: boolean;
+      /** The files that other users may not read in the mount. */
+      private_files?: {
+        served: boolean;
+        /** The first few. */
+        keys: ReadonlyArray<string>;
+        /** There are no others. */
+        complete: boolean;
+      };
     };
   };
   /** List the targets of notifications and replication, with their backlogs. */
@@ -5265,6 +5289,8 @@ export interface Operations {
         failed: number;
         /** The reason for the latest of those. */
         last_refusal: string | null;
+        /** What the target has not taken: `locks`, `tags` or `deletions`. */
+        lacks?: ReadonlyArray<string>;
         /** The bucket is being searched for versions that lack a copy. */
         scanning: boolean;
         /** It is null unless the last delivery failed. */
@@ -5328,6 +5354,8 @@ export interface Operations {
       failed: number;
       /** The reason for the latest of those. */
       last_refusal: string | null;
+      /** What the target has not taken: `locks`, `tags` or `deletions`. */
+      lacks?: ReadonlyArray<string>;
       /** The bucket is being searched for versions that lack a copy. */
       scanning: boolean;
       /** It is null unless the last delivery failed. */
@@ -5853,7 +5881,7 @@ export interface Operations {
       outdated_disks: ReadonlyArray<string>;
     };
   };
-  /** Create a token for this API; a caller that may do so can obtain every other right. */
+  /** Create a token for this API; a token can give it only its own scope and lifetime, or less. */
   'token-create': {
     request: {
       name: string;

@@ -11,6 +11,7 @@ import { uploadRange } from '../index/schema/object-rows.js';
 import { direntRange } from '../index/schema/tables.js';
 import { parseReplicationKey, replicationRange } from '../index/schema/outbox-rows.js';
 import { bucketVersionRange } from '../index/schema/version-rows.js';
+import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
 import { isDirectory } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../namespace/api/object-store.js';
@@ -251,6 +252,8 @@ export class BucketStore implements Buckets {
     await this.change(bucket, async (change) => {
       const now = changes.checkBucket(bucket);
       const settings = new Map(now.settings);
+      const isNewWebsite = name === WEBSITE_SETTING && value !== undefined && !settings.has(name);
+      if (isNewWebsite && !settings.has(PRIVATE_FILES_SETTING)) settings.set(PRIVATE_FILES_SETTING, 'refuse');
       if (value === undefined) settings.delete(name);
       else settings.set(name, value);
       this.putIn(change, { ...now, settings });

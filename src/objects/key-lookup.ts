@@ -3,7 +3,14 @@ import type { Awaitable } from '../base/async/awaitable.js';
 import { refuse } from '../base/errors.js';
 import { classOf } from '../index/schema/class-rows.js';
 import type { DirentRow } from '../index/schema/dirent-row.js';
-import { INODE_APPEND_ONLY, INODE_HIDDEN, INODE_IMMUTABLE, INODE_LEGAL_HOLD, type InodeRow } from '../index/schema/inode-row.js';
+import {
+  INODE_APPEND_ONLY,
+  INODE_HIDDEN,
+  INODE_IMMUTABLE,
+  INODE_LEGAL_HOLD,
+  type InodeRow,
+  INODE_ORDINARY_PATH,
+} from '../index/schema/inode-row.js';
 import { parseEtag } from '../index/schema/object-rows.js';
 import { toMs } from '../namespace/api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG, S_ISGID } from '../namespace/api/modes.js';
@@ -130,4 +137,12 @@ export function ownerIn({ files }: Bucket, sender: Owner): Owner {
 export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, sender: Owner): Promise<Owner> {
   const [owner, above] = [ownerIn(bucket, sender), await nearestDirectory(tree, bucket.directory, key)];
   return above !== undefined && (above.mode & S_ISGID) !== 0 ? { ...owner, gid: above.gid } : owner;
+}
+
+/** Returns true if the mode of a version, or of a directory between it and the bucket, keeps other users out. */
+export async function isPrivate(tree: TreeReader, bucket: Ino, key: string, { mode, flags }: InodeRow): Promise<boolean> {
+  if ((mode & 0o004) === 0 || (flags & (INODE_HIDDEN | INODE_ORDINARY_PATH)) === INODE_HIDDEN) return true;
+  for (const ino of (await findAtPath(tree, bucket, key))?.parents.slice(1) ?? [])
+    if ((((await tree.inode(ino))?.mode ?? 0) & 0o001) === 0) return true;
+  return false;
 }

@@ -33,6 +33,7 @@ export interface ImportOptions {
   readonly rootUser: string | undefined;
   readonly replace: boolean;
   readonly dryRun: boolean;
+  readonly disableMissing?: boolean | undefined;
 }
 
 type Kind = (typeof KINDS)[number];
@@ -83,6 +84,8 @@ class Importer {
   readonly counts = KINDS.map((kind) => ({ kind, created: 0, replaced: 0, unchanged: 0, skipped: 0 }));
   readonly skipped: string[] = [];
   readonly warnings: string[] = [];
+  /** The keys that the archive lacks, and that are still valid. */
+  readonly missing: string[] = [];
   /** The names in MinIO of what the pool now has. */
   readonly #carried = { policy: new Set<string>(), group: new Set<string>(), user: new Set<string>(), key: new Set<string>() };
   readonly #groupsOf = new Map<string, Set<string>>();
@@ -128,6 +131,29 @@ class Importer {
     ];
     for (const [name, attached] of external.filter(([, each]) => each.length > 0))
       this.skipped.push(`The mapping of ${quoted(name)} to ${quoted(attached.join())}: it belongs to an identity provider.`);
+    for (const { id, user } of await this.accounts.edit((edit) => this.#missingKeys(edit))) {
+      const subject = `The key ${quoted(id)} of the user ${quoted(user)}`;
+      if (this.options.disableMissing === true) {
+        await this.accounts.edit((edit) => edit.accessKey(id) && edit.changeKey(id, { disabled: true }));
+        this.warnings.push(`${subject}: it is disabled, because the archive lacks it.`);
+      } else this.missing.push(`${subject} is valid here, but the archive lacks it.`);
+    }
+  }
+
+  /** Returns the valid keys that MinIO may have revoked. A user counts as MinIO's by its name, or by the dialect of its policies. */
+  #missingKeys(edit: AccountEdit): AccessKey[] {
+    const [users, keys] = [this.archive['users.json'], this.archive['svcaccts.json']];
+    const imported = new Set(edit.policies().flatMap(({ name, document }) => (/"Dialect":\s*"MinIO"/.test(document) ? name : [])));
+    return edit.accessKeys().filter(({ id, user: name, disabled, expiresSeconds = Infinity }) => {
+      const user = edit.user(name);
+      if (user?.disabled !== false || disabled || expiresSeconds <= edit.nowSeconds || users.has(id) || keys.has(id)) return false;
+      // No archive has the root user's own key.
+      if (name === this.options.rootUser || user.policies.includes(ROOT_POLICY)) return id !== name;
+      const policies = [...user.policies, ...user.groups.flatMap((group) => edit.group(group)?.policies ?? [])];
+      return (
+        edit.accessKey(name)?.user === name && (users.has(name) || policies.length === 0 || policies.some((each) => imported.has(each)))
+      );
+    });
   }
 
   async #all(kind: Kind, steps: readonly Step[]): Promise<void> {
@@ -296,7 +322,8 @@ export async function importFromMinio(
   await importer.run();
   let bytes = 0;
   const fits = (note: string): boolean => (bytes += Buffer.byteLength(note)) <= IMPORT_NOTES_BYTES_MAX;
-  const [skipped, warnings] = [importer.skipped.filter(fits), importer.warnings.filter(fits)];
-  const omitted = importer.skipped.length + importer.warnings.length - skipped.length - warnings.length;
-  return { dry_run: options.dryRun, counts: importer.counts, skipped, warnings, omitted };
+  const [missing, skipped, warnings] = [importer.missing.filter(fits), importer.skipped.filter(fits), importer.warnings.filter(fits)];
+  const omitted =
+    importer.missing.length - missing.length + importer.skipped.length + importer.warnings.length - skipped.length - warnings.length;
+  return { dry_run: options.dryRun, counts: importer.counts, missing, skipped, warnings, omitted };
 }

@@ -104,9 +104,10 @@ export const importReportSchema = v.object({
   counts: v.array(
     v.object({ kind: v.picklist(['policy', 'group', 'user', 'key']), created: count, replaced: count, unchanged: count, skipped: count }),
   ),
+  missing: about('The valid keys of imported users that the archive lacks. MinIO may have revoked them.', v.optional(texts)),
   skipped: about('What was not imported, with the reason.', texts),
   warnings: about('What was imported with a difference.', texts),
-  omitted: about('The number of further sentences, for which the two lists have no room.', count),
+  omitted: about('The number of further sentences, for which the lists have no room.', count),
 });
 export type ImportReport = Infer<typeof importReportSchema>;
 

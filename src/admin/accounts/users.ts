@@ -81,16 +81,17 @@ export const userOperations = [
       archive: about('The zip archive of "mc admin cluster iam export", in base64.', text),
       rootUser: about("The name of MinIO's root user, whose service accounts are otherwise left out.", v.optional(text)),
       replace: about('Overwrites the accounts that differ from those in the archive.', v.optional(flag)),
+      disableMissing: about('Disables the keys of imported users that the archive lacks.', v.optional(flag)),
       dryRun: v.optional(flag),
       ...ownerFields,
     },
     answer: importReportSchema,
-    audit: { fields: ['rootUser', 'replace', 'uid', 'gid'], answer: ['counts'] },
-    async run({ store, clock }, { archive, rootUser, replace = false, dryRun = false, uid, gid }) {
+    audit: { fields: ['rootUser', 'replace', 'disableMissing', 'uid', 'gid'], answer: ['counts'] },
+    async run({ store, clock }, { archive, rootUser, replace = false, dryRun = false, disableMissing, uid, gid }) {
       const [{ readMinioArchive }, { importFromMinio }] = await Promise.all([import('./minio-archive.js'), import('./minio-import.js')]);
       const owner = { uid: uid ?? defaultOwner().uid, gid: gid ?? defaultOwner().gid };
       const contents = await readMinioArchive(Buffer.from(archive, 'base64'), clock);
-      return importFromMinio(store.accounts, clock, contents, { owner, rootUser, replace, dryRun });
+      return importFromMinio(store.accounts, clock, contents, { owner, rootUser, replace, dryRun, disableMissing });
     },
   }),
   operation({

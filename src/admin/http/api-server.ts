@@ -87,7 +87,7 @@ export class ApiServer {
       return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });
     const query = parseQuery(request.url.slice(path.length + 1));
     const parsed = table.parse({ ...(types === undefined ? await bodyFields(request, query) : queryFields(query, types)), verb: name });
-    const refusal = requestRefusal(token, parsed);
+    const refusal = requestRefusal(token, parsed, table);
     return refusal === undefined ? this.#running.run(() => this.#run(request, token, parsed)) : deny(403, refusal);
   }
 

@@ -7,6 +7,7 @@ import { uuid } from '../../base/data/schemas.js';
 import { errorSchema } from '../../process/error-message.js';
 import { type Operation, ACCESS, isOverHttp } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
+import { IMPLIED } from '../tokens/implied.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
 
 const SCALARS: readonly unknown[] = ['string', 'integer', 'number', 'boolean'];
@@ -43,6 +44,9 @@ export function accessText({ name, access, changes, discloses, extraScope }: Ope
   return [
     ACCESS[access].named ? `The token's scope must name \`${name}\`.` : [],
     extraScope === undefined ? [] : `For a request with a path on the server, the scope must also name \`${extraScope.name}\`.`,
+    Object.entries(IMPLIED[name] ?? {}).map(
+      ([other, fields]) => `${fields.length === 0 ? 'The' : `With \`${fields.join('` or `')}\`, the`} scope must also cover \`${other}\`.`,
+    ),
     changes === true || discloses === true ? 'A read-only token is refused.' : [],
     typeof changes === 'function' ? 'A read-only token may send only requests that change nothing.' : [],
   ]

@@ -19,7 +19,7 @@ function reportOf({ name, scope, read_only, created_at, expires_at }: Token): In
 export const tokenOperations = [
   operation({
     name: 'token-create',
-    summary: 'Create a token for this API; a caller that may do so can obtain every other right',
+    summary: 'Create a token for this API; a token can give it only its own scope and lifetime, or less',
     access: 'named',
     changes: true,
     request: {

@@ -3,6 +3,7 @@ import { OperatingError } from '../../base/errors.js';
 import { ACCESS, type Operation, isChange, isOverHttp, type Asked } from '../api/operation.js';
 import { nameOf } from '../api/page.js';
 import type { OperationTable } from '../api/table.js';
+import { impliedBy } from './implied.js';
 import type { Token } from './token-store.js';
 
 const READ_ONLY = 'the token is read-only';
@@ -37,9 +38,17 @@ export function scopeRefusal({ scope, read_only }: Token, operation: Operation, 
 }
 
 /** Returns why a token that may call the operation may not send this request, or undefined if it may. */
-export function requestRefusal(token: Token, call: Asked): string | undefined {
+export function requestRefusal(token: Token, call: Asked, table: OperationTable): string | undefined {
   const { extraScope } = call.operation;
   if (extraScope?.when(call.request) === true && !token.scope.includes(extraScope.name))
     return `this request needs a token whose scope names "${extraScope.name}"`;
-  return token.read_only && isChange(call) ? READ_ONLY : undefined;
+  if (!isChange(call)) return undefined;
+  if (token.read_only) return READ_ONLY;
+  const names = scopeNames(table);
+  const covers = (name: string): boolean =>
+    token.scope.some((pattern) => (names.get(name) === false ? pattern === name : matches(pattern, name)));
+  const made = call.operation.name === 'token-create' ? (call.request as { verb: string; scope?: string[]; expires?: number }) : undefined;
+  const lacking = (made?.scope ?? impliedBy(call)).find((name) => !covers(name));
+  if (lacking !== undefined) return `this request also needs "${lacking}" in the token's scope`;
+  return made && (made.expires ?? Infinity) > (token.expires_at ?? Infinity) ? 'the new token would outlast this one' : undefined;
 }

@@ -1,23 +1,46 @@
 /** The operations on the website configurations of buckets. */
 import * as v from 'valibot';
 import { about, flag, type Infer, text, texts } from '../../base/data/schemas.js';
-import { asOperatingError, refuse } from '../../base/errors.js';
-import { validWebsite, WEBSITE_SETTING, websiteOf, websiteSchema } from '../../frontend/s3/website/configuration.js';
+import { asOperatingError, refuse, ignoreFailure } from '../../base/errors.js';
+import { validWebsite, websiteOf, websiteSchema } from '../../frontend/s3/website/configuration.js';
+import { WEBSITE_SETTING, PRIVATE_FILES_SETTING } from '../../namespace/api/access-settings.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Host } from '../api/host.js';
 import { ofBucket, operation } from '../api/operation.js';
 
+/** A report looks at this many keys, and names this many private ones. */
+const [EXAMINED_KEYS_MAX, NAMED_KEYS_MAX] = [10_000, 10];
+
+const privateFilesSchema = v.object({ served: flag, keys: about('The first few.', texts), complete: about('There are no others.', flag) });
 const reportSchema = v.object({
   bucket: text,
   website: about('The configuration in the JSON of the AWS CLI, or null if the bucket has none.', v.nullable(websiteSchema)),
   private: about('Neither a policy nor an ACL lets a visitor read objects.', flag),
+  private_files: about('The files that other users may not read in the mount.', v.optional(privateFilesSchema)),
 });
 export type WebsiteReport = Infer<typeof reportSchema>;
 
+async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<Infer<typeof privateFilesSchema>> {
+  const found = { served: bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse', keys: [] as string[], complete: true };
+  for (let after: string | undefined = '', examined = 0; after !== undefined; await clock.yield()) {
+    const page = await store.list(bucket, { prefix: '', delimiter: '', after, limit: 100 });
+    for (const { key } of page.objects) {
+      if (++examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
+      const info = await store.head(bucket, key).catch(ignoreFailure);
+      if (info?.isPrivate === true) found.keys.push(key);
+      found.complete &&= info !== undefined;
+    }
+    after = page.next;
+  }
+  return found;
+}
+
 async function reportOf(host: Host, bucket: Bucket): Promise<WebsiteReport> {
   const { exposures } = await import('../buckets/bucket-access.js');
-  return { bucket: bucket.name, website: websiteOf(bucket) ?? null, private: (await exposures(host, [bucket])).get(bucket) === 'no' };
+  const website = websiteOf(bucket) ?? null;
+  const files = website && { private_files: await privateFilesOf(host, bucket) };
+  return { bucket: bucket.name, website, ...files, private: (await exposures(host, [bucket])).get(bucket) === 'no' };
 }
 
 function parseJson(document: string): unknown {
@@ -54,14 +77,23 @@ export const websiteOperations = [
     summary: 'Store the website configuration of a bucket; without `document`, remove it',
     access: 'console',
     changes: true,
-    request: { bucket: text, document: about('The configuration, as the JSON text that the AWS CLI takes.', v.optional(text)) },
+    request: {
+      bucket: text,
+      document: about('The configuration, as the JSON text that the AWS CLI takes.', v.optional(text)),
+      servePrivateFiles: about(
+        'Whether visitors get the files that other users may not read in the mount. Without `document`, only this changes.',
+        v.optional(flag),
+      ),
+    },
     answer: reportSchema,
     route: ofBucket,
-    audit: { fields: ['bucket'], answer: ['website'] },
-    run: async (host, { bucket, document }) => {
+    audit: { fields: ['bucket', 'servePrivateFiles'], answer: ['website'] },
+    run: async (host, { bucket, document, servePrivateFiles: serves }) => {
       const { store } = host;
       const stored = document === undefined ? undefined : JSON.stringify(validWebsite(parseJson(document)));
-      await store.buckets.configure(bucketNamed(store, bucket), WEBSITE_SETTING, stored);
+      if (serves !== undefined)
+        await store.buckets.configure(bucketNamed(store, bucket), PRIVATE_FILES_SETTING, serves ? 'serve' : 'refuse');
+      if (stored !== undefined || serves === undefined) await store.buckets.configure(bucketNamed(store, bucket), WEBSITE_SETTING, stored);
       return reportOf(host, bucketNamed(store, bucket));
     },
   }),

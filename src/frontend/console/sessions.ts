@@ -78,9 +78,10 @@ export class Sessions {
   }
 
   /** Returns undefined for the operator. */
-  identityOf({ role, keyId, web }: Session): Identity | undefined {
+  identityOf({ role, keyId, keyDigest, web }: Session): Identity | undefined {
     if (web !== undefined) return role === 'user' ? webIdentity(this.accounts, web, []) : undefined;
     const key = keyId === undefined ? undefined : this.accounts.accessKey(keyId);
+    if (keyDigest !== this.#digestOfKey(keyId)) return undefined;
     const user = key && activeUser(this.accounts, key, this.#now);
     return user && { user, keyId: key.id, keyPolicy: key.policy };
   }
@@ -95,6 +96,11 @@ export class Sessions {
     if (web === undefined) return true;
     const provider = presentProvider(this.accounts, web);
     return provider !== undefined && isAdministrator(provider, new Map(web.claims.claims));
+  }
+
+  #digestOfKey(id = ''): string | undefined {
+    const key = this.accounts.accessKey(id);
+    return key && digestOf(`${key.secret} ${key.tokenSecret}`);
   }
 
   get #now(): number {
@@ -113,6 +119,7 @@ export class Sessions {
       id: ++this.#lastId,
       role,
       keyId,
+      keyDigest: this.#digestOfKey(keyId),
       web,
       operator,
       ...secrets,

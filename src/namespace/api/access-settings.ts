@@ -14,6 +14,10 @@ export const ACCESS_SETTINGS = {
   aclId: 'acl-id',
 } as const;
 
+export const WEBSITE_SETTING = 'website';
+/** If it is `refuse`, anonymous requests get no private file. It is `serve` by the operator's choice, and absent in websites of release 0.3.0. */
+export const PRIVATE_FILES_SETTING = 'private-files';
+
 /** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
 export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow): string {
   const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';

@@ -129,6 +129,8 @@ export interface ObjectInfo extends ObjectSummary {
   /** The multipart upload that made the content, or 0. */
   readonly upload: number;
   readonly lock: ObjectLock;
+  /** Only in a website: the mode of the file, or of a directory above it in the bucket, keeps other users out. */
+  readonly isPrivate?: boolean;
   /** Set if the content is encrypted with a customer key. `size` is then that of the plaintext, but a reader yields the stored bytes. */
   readonly customerKey?: { readonly check: string; readonly storedBytes: number } | undefined;
 }

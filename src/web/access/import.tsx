@@ -43,6 +43,7 @@ function Report({ report }: { readonly report: ImportReport }) {
           `${created} new, ${replaced} replaced, ${unchanged} unchanged, ${skipped} left out`,
         ])}
       />
+      <Notes title="Keys that MinIO may have revoked" notes={report.missing ?? []} open />
       <Notes title="Left out" notes={report.skipped} open />
       <Notes title="Warnings" notes={report.warnings} open={false} />
       {report.omitted > 0 && <p class="muted small">The report has no room for {report.omitted} more notes.</p>}

@@ -15,8 +15,10 @@ import { account, archiveOf, FILES, policy } from './minio-archive.js';
 async function open(t: Test) {
   const pool = await openPool(t);
   const host = { store: pool.namespace.objects };
-  const load = (changes?: Record<string, object | undefined>, options: { dryRun?: true; replace?: true; rootUser?: string } = {}) =>
-    askHost(host, { verb: 'user-import', archive: archiveOf(changes), ...options });
+  const load = (
+    changes?: Record<string, object | undefined>,
+    options: { dryRun?: true; replace?: true; disableMissing?: true; rootUser?: string } = {},
+  ) => askHost(host, { verb: 'user-import', archive: archiveOf(changes), ...options });
   const { accounts } = host.store;
   return {
     pool,
@@ -159,4 +161,20 @@ t.test("MinIO's words load in any policy, with warnings", async (t) => {
     warnings?.map((text) => text.split('"')[1]),
     ['admin:*', 'kms:Status', 's3:HeadBucket', 'ldap:user'],
   );
+});
+
+t.test('the keys that MinIO has revoked are named, and disabled on request', async (t) => {
+  const { host, load, accounts } = await open(t);
+  await askHost(host, { verb: 'key-create', user: 'local', admin: true });
+  t.same((await load()).missing, []);
+  const later = { users: { bob: FILES.users.bob }, user_mappings: {}, svcaccts: {} };
+  const disabled = () =>
+    accounts
+      .accessKeys()
+      .flatMap(({ id, disabled }) => (disabled ? id : []))
+      .sort();
+  t.match((await load(later, { replace: true })).missing?.toSorted(), [/"ann@example.com"/, /"reader"/]);
+  await load(later, { disableMissing: true, dryRun: true });
+  t.same(disabled(), []);
+  t.same([(await load(later, { disableMissing: true })).missing, disabled()], [[], ['ann@example.com', 'reader']]);
 });

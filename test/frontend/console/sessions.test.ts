@@ -10,7 +10,7 @@ function rig() {
   const accounts = { accessKey: (id: string) => ({ id, secret: 'secret', user: id }), user: (name: string) => ({ name }) };
   const sessions = new Sessions(accounts as never, { now: () => time }, seededRandom(1));
   const link = () => ({ link: sessions.createLink({ uid: 0 }).secret });
-  return { time, sessions, link, byKey: (id: string) => sessions.signIn({ access_key: id, secret_key: 'secret' })?.cookie ?? '' };
+  return { time, accounts, sessions, link, byKey: (id: string) => sessions.signIn({ access_key: id, secret_key: 'secret' })?.cookie ?? '' };
 }
 
 t.test('links and sessions expire', async (t) => {
@@ -45,4 +45,12 @@ t.test('only a loopback address is local', async (t) => {
     '127.0.1.1',
     '::1',
   ]);
+});
+
+t.test('an idle session does not outlast the secret of its key', async (t) => {
+  const { accounts, sessions, byKey } = rig();
+  const cookie = byKey('ann');
+  t.ok(sessions.find(cookie));
+  accounts.accessKey = (id) => ({ id, secret: 'fresh', user: id });
+  t.equal(sessions.find(cookie), undefined);
 });

@@ -72,26 +72,29 @@ is root, they belong to uid and gid 65534 (nobody).`,
       '<ARCHIVE>': 'the file from "mc admin cluster iam export", or - for standard input',
       '--root-user <USER>': "the name of MinIO's root user, to import its service accounts",
       '--replace': 'overwrite the accounts that differ from those in the archive',
+      '--disable-missing': 'disable the keys of imported users that the archive lacks',
       '--dry-run': 'say what would happen, and change nothing',
       '--uid <NUMBER>': { about: 'the owner of the files that the new users store', parse: parseOwnerId },
       '--gid <NUMBER>': USER_OPTIONS['--gid <NUMBER>'],
     },
     help: `
 Each key keeps its secret and its access. The command lists what it leaves out,
-and then exits with ${exitCodes.failed.code}. It can be repeated, and deletes nothing.`,
+and the valid keys that MinIO no longer has, and then exits with ${exitCodes.failed.code}.
+It can be repeated, and deletes nothing.`,
     examples: ['photos old-iam-info.zip --dry-run', 'photos old-iam-info.zip --root-user minioadmin'],
-  }).action(async ({ output, ask }, { archive: file, rootUser, replace, dryRun, uid, gid }) => {
+  }).action(async ({ output, ask }, { archive: file, rootUser, replace, disableMissing, dryRun, uid, gid }) => {
     const archive = (await readBytes(file, 'zip archive', IAM_ARCHIVE_BYTES_MAX)).toString('base64');
     const tick = (): void => output.progress('import', { message: 'going through the policies, groups, users and keys' });
-    const importing = ask({ verb: 'user-import', archive, rootUser, replace, dryRun, uid, gid });
-    const { counts, skipped, warnings, omitted } = await ticking(PROGRESS_MS, importing, tick);
+    const importing = ask({ verb: 'user-import', archive, rootUser, replace, disableMissing, dryRun, uid, gid });
+    const { counts, missing = [], skipped, warnings, omitted } = await ticking(PROGRESS_MS, importing, tick);
     output.warnings(warnings);
     const rows = counts.map((each) => [each.kind, each.created, each.replaced, each.unchanged, each.skipped]);
     output.table(['KIND', 'CREATED', 'REPLACED', 'UNCHANGED', 'LEFT OUT'], rows, [1, 2, 3, 4]);
     if (skipped.length > 0) output.lines(['', 'Left out:', ...skipped]);
+    if (missing.length > 0) output.lines(['', ...missing, 'If MinIO has revoked these, repeat the command with --disable-missing.']);
     if (omitted > 0) output.line(`The report has no room for ${plural(omitted, 'more note')}.`);
     if (dryRun === true) output.remark('This was a dry run, so nothing was changed.');
-    if (skipped.length > 0) process.exitCode = exitCodes.failed.code;
+    if (skipped.length + missing.length > 0) process.exitCode = exitCodes.failed.code;
   }),
   remoteCommand('list', 'list the users', { takes: POOL }).action(async ({ output, read }) => {
     const all = await read((client) => allPages(client, 'user-list'));

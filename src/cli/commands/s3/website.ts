@@ -61,6 +61,12 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
   }).action(async ({ output, ask }, { bucket, ...given }) => {
     print(output, await ask({ verb: 'website-set', bucket, document: await documentOf(given) }));
   }),
+  remoteCommand('private-files', 'serve or refuse the files that others may not read in the mount', {
+    takes: { ...BUCKET, '<CHOICE>': { about: 'serve or refuse', choices: ['serve', 'refuse'] } },
+    examples: ['photos blog refuse'],
+  }).action(async ({ output, ask }, { bucket, choice }) => {
+    print(output, await ask({ verb: 'website-set', bucket, servePrivateFiles: choice === 'serve' }));
+  }),
   remoteCommand('show|list', 'show the website of a bucket, or of all buckets', {
     takes: { ...POOL, '[BUCKET]': 'the bucket' },
     examples: ['photos', 'photos blog'],
@@ -100,7 +106,7 @@ async function documentOf({ index = 'index.html', error, redirectTo, file }: Giv
   return JSON.stringify({ RedirectAllRequestsTo: { HostName, Protocol: protocol?.toLowerCase() } });
 }
 
-function print(output: Output, { bucket, website: site, private: isPrivate }: WebsiteReport): void {
+function print(output: Output, { bucket, website: site, private: isPrivate, private_files: files }: WebsiteReport): void {
   output.line(`Bucket "${bucket}" is ${site === null ? 'not a website.' : 'a website:'}`);
   if (site === null) return;
   const { RedirectAllRequestsTo: all, IndexDocument: index, ErrorDocument: error, RoutingRules: rules = [] } = site;
@@ -113,4 +119,11 @@ function print(output: Output, { bucket, website: site, private: isPrivate }: We
   if (error !== undefined) output.line(`  error document: ${error.Key}`);
   for (const { Condition, Redirect } of rules) output.line(`  rule: ${fields(Condition) || 'any request'}: ${fields(Redirect)}`);
   if (isPrivate && all === undefined) output.line('  The bucket is private. Visitors need a policy that lets anyone read its objects.');
+  if (files === undefined || (files.keys.length === 0 && (files.complete || !files.served))) return;
+  const named = [...files.keys, ...(files.complete ? [] : ['perhaps some that were not examined'])].join(', ');
+  if (files.served)
+    output.warning(
+      `the website also serves files that other users may not read in the mount: ${named}. "ostraka website private-files" can refuse them`,
+    );
+  else output.line(`  Visitors do not get the files that other users may not read in the mount: ${named}`);
 }

@@ -9,6 +9,8 @@ export interface Session {
   readonly role: Role;
   /** The access key with which a user has signed in, or the user's name of a person. */
   readonly keyId: string | undefined;
+  /** Tells that key from a later one with the same id. */
+  readonly keyDigest?: string | undefined;
   /** The temporary credentials of a person who has signed in through a provider. They never reach the browser. */
   readonly web?: WebToken | undefined;
 }

@@ -1,5 +1,6 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import { Buffer } from 'node:buffer';
+import { PRIVATE_FILES_SETTING } from '../../../namespace/api/access-settings.js';
 import { ObjectError, type Checksum, type ObjectInfo, type ObjectPart, type ObjectReader } from '../../../namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import type { Purpose } from '../api/store.js';
@@ -45,6 +46,14 @@ export async function withObject(
     let response: S3Response | undefined;
     try {
       recheck?.(reader.info);
+      if (
+        reader.info.isPrivate === true &&
+        call.request.identity === undefined &&
+        name.bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse'
+      ) {
+        call.request.notes.refusal = 'other users may not read the file in the mount';
+        throw new S3Error('AccessDenied');
+      }
       const key = CustomerKey.open(clientKeyOf(call.request, keyHeaders), reader.info.customerKey?.check, call.random);
       return (response = await use(key === undefined ? reader : decrypting(reader, key), { reader, key }));
     } catch (error) {

@@ -1,11 +1,9 @@
 /** A bucket's website configuration. It is stored as the JSON that the AWS CLI takes. */
 import * as v from 'valibot';
 import type { Infer } from '../../../base/data/schemas.js';
+import { WEBSITE_SETTING } from '../../../namespace/api/access-settings.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import { S3Error } from '../protocol/errors.js';
-
-/** The name of the bucket's setting. */
-export const WEBSITE_SETTING = 'website';
 
 /** Both limits are those of AWS. */
 const RULES_MAX = 50;

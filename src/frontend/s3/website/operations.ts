@@ -1,10 +1,11 @@
 /** PutBucketWebsite, GetBucketWebsite and DeleteBucketWebsite. */
+import { WEBSITE_SETTING } from '../../../namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 import { WEBSITE_XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { requiredWebsite, validWebsite, WEBSITE_SETTING } from './configuration.js';
+import { requiredWebsite, validWebsite } from './configuration.js';
 
 const DOCUMENT = 'WebsiteConfiguration';
 const GROUPS = [DOCUMENT, 'RedirectAllRequestsTo', 'IndexDocument', 'ErrorDocument', 'RoutingRule', 'Condition', 'Redirect'];

@@ -3,6 +3,8 @@ import type { WebsiteConfiguration } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
+import { askHost } from '../../../admin/ask.js';
+import { root } from '../../../namespace/fixture.js';
 import { Bucket, codeOf, ServedRig } from '../operations/fixture.js';
 import { type Page, visitSite } from './visit.js';
 
@@ -58,6 +60,25 @@ t.test('pages, folders, ranges and conditions', async (t) => {
   t.match(await visit('/', { 'if-match': '"other"' }), { status: 412 });
   t.match(await visit('/', {}, 'HEAD'), { status: 200, body: /^$/, headers: { 'content-length': '10' } });
   for (const method of ['PUT', 'POST', 'DELETE']) t.match(await visit('/index.html', {}, method), { status: 405 }, method);
+});
+
+t.test('a new website refuses what others may not read in the mount, and an earlier one names it', async (t) => {
+  const keys = ['.env', 'closed/page'];
+  for (const key of keys) await publish(key);
+  for (const path of ['.env', 'closed']) await objects.pool.namespace.setattr(await objects.existing(path), { mode: 0o750 }, root);
+  const statuses = () => Promise.all(keys.map(async (key) => (await visit(`/${key}`)).status));
+  t.same(await statuses(), [403, 403]);
+  t.equal(await codeOf(s3.headObject({ Bucket, Key: '.env' })), 'none', 'a signed request is judged by the policies alone');
+  await objects.store.buckets.configure(objects.bucket, 'private-files', undefined);
+  await configure({ IndexDocument });
+  t.same(await statuses(), [200, 200]);
+  t.same((await askHost({ store: objects.store }, { verb: 'website-show', bucket: Bucket })).private_files, {
+    served: true,
+    keys,
+    complete: true,
+  });
+  await askHost({ store: objects.store }, { verb: 'website-set', bucket: Bucket, servePrivateFiles: false });
+  t.same([await statuses(), (await visit('/')).status], [[403, 403], 200]);
 });
 
 t.test('a visitor reads only what is public, and errors are pages', async (t) => {

@@ -1,0 +1,45 @@
+/** Lists the requests that also do the work of other operations. A token's scope must cover those too, or it would lead beyond itself. */
+import type { Asked } from '../api/operation.js';
+
+/** The fields of a request with which it needs an operation. With none listed, it always does. */
+type Implied = Readonly<Record<string, readonly string[]>>;
+
+const OF_USER: Implied = { 'policy-attach': ['admin', 'policies'], 'group-add': ['groups'] };
+const OF_POLICIES: Implied = { 'policy-attach': ['policies'] };
+/** Whoever controls a provider gets credentials with any policy. */
+const OF_PROVIDER: Implied = { 'key-create': [], 'policy-attach': [] };
+
+export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
+  'user-import': { 'key-create': [], 'policy-create': [], 'policy-attach': [], 'group-add': [], 'key-set': ['replace', 'disableMissing'] },
+  'user-create': OF_USER,
+  'user-set': OF_USER,
+  'key-create': OF_USER,
+  'key-rotate': { 'key-create': [] },
+  'group-create': { ...OF_POLICIES, 'group-add': ['users'] },
+  'role-create': OF_POLICIES,
+  'role-set': { 'policy-attach': ['policies', 'trustUsers', 'trustGroups', 'trustPolicy'] },
+  'policy-create': { 'policy-attach': ['replace'] },
+  'sso-add': OF_PROVIDER,
+  'sso-edit': OF_PROVIDER,
+  'sso-set': OF_PROVIDER,
+  'console-login': { '*': [] },
+  // These decide who can read files that exist already.
+  'bucket-create': { 'bucket-set': ['directory'] },
+  'website-set': { 'bucket-set': ['servePrivateFiles'] },
+  'snapshot-restore': { 'bucket-set': ['to', 'oldPermissions'] },
+  'snapshot-rollback': { 'bucket-set': [] },
+  'migrate-start': { 'bucket-set': [] },
+  'version-delete': { 'lock-set': ['bypassGovernance'] },
+  // A backup with accounts holds their secrets.
+  'backup-add': { 'key-create': ['accounts'] },
+  'backup-restore': { 'bucket-set': [], 'key-create': ['accounts'], 'policy-attach': ['accounts'] },
+};
+
+const isGiven = (value: unknown): boolean => (Array.isArray(value) ? value.length > 0 : (value ?? false) !== false);
+
+export function impliedBy({ operation, request }: Asked): string[] {
+  const fields = new Map(Object.entries(request));
+  return Object.entries(IMPLIED[operation.name] ?? {}).flatMap(([name, by]) =>
+    by.length === 0 || by.some((field) => isGiven(fields.get(field))) ? name : [],
+  );
+}
