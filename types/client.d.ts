@@ -286,6 +286,8 @@ export interface Operations {
         domain: string | null;
         region: string;
         signature_v2: boolean;
+        /** The server whose defaults apply. It is absent for those of AWS. */
+        compat?: "minio";
         block_public_access: boolean;
         limits: {
           connections: number;
@@ -674,6 +676,7 @@ export interface Operations {
         domain?: string;
         region: string;
         signatureV2: boolean;
+        compat?: "minio";
         blockPublicAccess?: boolean;
         limits?: {
           connections?: number;
@@ -705,6 +708,8 @@ export interface Operations {
       domain: string | null;
       region: string;
       signature_v2: boolean;
+      /** The server whose defaults apply. It is absent for those of AWS. */
+      compat?: "minio";
       block_public_access: boolean;
       limits: {
         connections: number;
@@ -4571,6 +4576,8 @@ export interface Operations {
         grantee: string;
         permission: string;
       }>;
+      /** Requests cannot set an ACL, and an upload that names one stays private. */
+      acls_ignored?: boolean;
       ownership: string | null;
       /** The Block Public Access settings that are on, for the bucket or for the server. */
       public_access_blocks: ReadonlyArray<string>;
@@ -4592,6 +4599,8 @@ export interface Operations {
       policy?: string | null;
       /** Switches all of Block Public Access on or off. True also removes the ACL. */
       private?: boolean;
+      /** False ignores all ACLs, as MinIO does. True applies them, also those that are stored. */
+      acls?: boolean;
       versioning?: {
         state?: "enabled" | "suspended";
         /** Enables Object Lock, which cannot be undone. It must be true or absent. */

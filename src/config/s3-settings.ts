@@ -46,6 +46,7 @@ export const s3SettingsSchema = v.strictObject({
   domain: v.optional(v.pipe(v.string(), v.check(isHostName, 'not a host name'))),
   region: v.pipe(v.string(), v.regex(REGION)),
   signatureV2: v.boolean(),
+  compat: v.optional(v.literal('minio')),
   blockPublicAccess: v.optional(v.boolean()),
   limits: v.optional(v.strictObject(limitEntries)),
   trustedProxies: v.optional(v.array(network)),

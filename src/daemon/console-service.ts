@@ -137,7 +137,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       metrics,
       isServing: () => this.#readiness.isServing(),
       metricsTokenSha256: () => this.settings?.metricsTokenSha256,
-      s3Settings: () => ({ region: region(), blockPublicAccess: s3.report?.block_public_access }),
+      s3Settings: () => ({ region: region(), blockPublicAccess: s3.report?.block_public_access, compat: s3.report?.compat }),
     };
   }
 }

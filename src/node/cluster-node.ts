@@ -28,7 +28,7 @@ import { watchBuckets } from '../cluster/partitions/bucket-map.js';
 import { listenForPeers } from '../cluster/peers/peer-listener.js';
 import { Peers } from '../cluster/peers/peers.js';
 import { watchForDeadLeaders } from '../cluster/registry/dead-leaders.js';
-import { rememberFeatures } from '../cluster/registry/node-features.js';
+import { rememberFeatures, NODE_FEATURES } from '../cluster/registry/node-features.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import { ReplicaPlacer } from '../cluster/registry/replica-placer.js';
 import { readClusterReport } from '../cluster/registry/report.js';
@@ -37,7 +37,6 @@ import type { ConsoleSettings } from '../config/console-settings.js';
 import { partitionFolders, serviceSocket } from '../config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../config/folders.js';
 import { findDefinition, readDefinition, type PoolDefinition } from '../config/pool-definition.js';
-import { OPTIONAL_FEATURES } from '../disk/identity/features.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { AdminLog } from '../monitoring/audit/admin-log.js';
 import { closeAll, type Closing } from '../pool/pool.js';
@@ -246,7 +245,7 @@ export class ClusterNode {
       describe: () => ({
         pid: process.pid,
         version,
-        features: [...OPTIONAL_FEATURES],
+        features: [...NODE_FEATURES],
         endpoint: this.endpoint ?? null,
         upToDate: this.#roles.flatMap((role, partition) => (role.upToDate ? [partition] : [])),
         replicas: this.#roles.flatMap((role, partition) => (role.hasReplica ? [partition] : [])),

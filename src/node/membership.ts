@@ -13,7 +13,7 @@ import { findRegistry, partitionsOf, readRegistry } from '../cluster/registry/re
 import type { ClusterSettings } from '../config/cluster-settings.js';
 import { poolPaths, type Folders } from '../config/folders.js';
 import { checkPoolName, definedPools, definitionPath, findDefinition } from '../config/pool-definition.js';
-import { OPTIONAL_FEATURES } from '../disk/identity/features.js';
+import { NODE_FEATURES } from '../cluster/registry/node-features.js';
 import { tryStores } from '../pool/members/store-disks.js';
 import { checkEtcdVersion, tryEtcd } from './growth/etcd-trial.js';
 import { abandonPartition, createPartition } from './partition/create-partition.js';
@@ -80,7 +80,7 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
         hint: `Give --node ${earlier.name}, or leave first: ostraka cluster leave ${cluster}`,
       });
     const id = earlier?.id ?? newUuid(systemRandom);
-    await registerNode(kv, name, { id, ...address, features: [...OPTIONAL_FEATURES] });
+    await registerNode(kv, name, { id, ...address, features: [...NODE_FEATURES] });
     const settings = { name: cluster, partition: 0, etcd, node: { name, id, listen } };
     for (const partition of partitionsOf(config)) await updateDefinition(folders, kv, settings, partition);
   });

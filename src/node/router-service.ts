@@ -2,6 +2,8 @@
 import { availableParallelism } from 'node:os';
 import type { NodeParts } from './partition/node-parts.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
+import { checkNodesKnow } from '../cluster/registry/node-features.js';
+import { readRegistry } from '../cluster/registry/registry.js';
 import { TRANSFER_WORKERS_MAX } from '../cluster/routing/limits.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
 import { TransferWorkers } from '../cluster/routing/transfer-workers.js';
@@ -48,6 +50,7 @@ export class RouterService extends S3Runner {
   /** Applies the operator's settings to this node, and their shared part to all nodes. Undefined stops only this node's router. */
   async change(settings: S3Settings | undefined): Promise<void> {
     const { kv, view } = this.#options;
+    if (settings?.compat !== undefined) checkNodesKnow(await readRegistry(kv), 'minio-compat', '--compat minio');
     this.#changes++;
     try {
       await this.configure(settings);

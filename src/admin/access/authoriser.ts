@@ -9,7 +9,7 @@ import type { ObjectStore } from '../../namespace/api/object-store.js';
 export interface AccessContext {
   readonly store: ObjectStore;
   /** Null if S3 is not enabled. */
-  readonly server: Pick<S3Report, 'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access'> | null;
+  readonly server: Pick<S3Report, 'endpoint' | 'listen' | 'cert' | 'domain' | 'region' | 'block_public_access' | 'compat'> | null;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
 }
 
@@ -17,6 +17,7 @@ export function authoriserOf({ store, server, clock }: AccessContext): Authorise
   return new Authoriser(store.accounts, {
     region: server?.region ?? DEFAULT_REGION,
     blockPublicAccess: server?.block_public_access,
+    compat: server?.compat,
     clock,
   });
 }

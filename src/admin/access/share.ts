@@ -7,6 +7,7 @@ import type { Identity } from '../../frontend/s3/api/caller.js';
 import { activeUser, Keyring } from '../../frontend/s3/auth/keyring.js';
 import { presignGet, type Signing } from '../../frontend/s3/auth/presign.js';
 import type { ConditionKey } from '../../frontend/s3/policy/keys.js';
+import { storedKey } from '../../frontend/s3/protocol/leading-slashes.js';
 import { parseRequestUri, percentEncode, percentEncodePath } from '../../frontend/s3/protocol/request-uri.js';
 import { openWebToken } from '../../frontend/s3/sso/web-token.js';
 import { keysOfUser, keyWithId, userNamed } from '../../objects/accounts/references.js';
@@ -141,6 +142,8 @@ export async function share(context: AccessContext, bucket: Bucket, request: Req
   if (server === null) throw new OperatingError('EINVAL', 'S3 is not enabled for this pool', { hint: 'Run "ostraka s3 enable" first.' });
   if (key === '' || (await store.head(bucket, key)) === undefined)
     throw new OperatingError('ENOENT', `the bucket "${bucket.name}" has no object "${key}"`);
+  if (storedKey(key, server.compat) !== key)
+    throw new OperatingError('EINVAL', 'with --compat minio, a URL cannot name a key that begins with a slash');
   const startSeconds = clock.now().seconds;
   const [signer, identity] = chooseKey(store.accounts, bucket, request, startSeconds);
   const warnings = server.endpoint === null ? ['the S3 server is not running; the URL works only while it is'] : [];

@@ -16,6 +16,7 @@ export interface AccessChange {
   readonly policy?: string | null | undefined;
   /** False removes the bucket's Block Public Access configuration. */
   readonly private?: boolean | undefined;
+  readonly acls?: boolean | undefined;
 }
 
 function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketRules): BucketReport['public'] {
@@ -36,11 +37,12 @@ export async function exposures(context: AccessContext, buckets: readonly Bucket
 }
 
 export function accessReport(context: AccessContext, bucket: Bucket): BucketAccessReport {
-  const { policy, acl, ownership, blocks } = authoriserOf(context).rulesOf(bucket);
+  const { policy, acl, ownership, blocks, ignoresAcls } = authoriserOf(context).rulesOf(bucket);
   return {
     policy: bucket.settings.get(ACCESS_SETTINGS.policy) ?? null,
     policy_unreadable: policy === 'unreadable',
     acl: acl.grants.map(({ to, permission }) => ({ grantee: typeof to === 'object' ? `user ${to.user}` : to, permission })),
+    acls_ignored: ignoresAcls,
     ownership: ownership ?? null,
     public_access_blocks: [...blocks],
   };
@@ -61,8 +63,10 @@ export function settingsFor(context: AccessContext, bucket: Bucket, change: Acce
       });
   }
   const settings: [string, string | undefined][] = [];
+  if (change.acls === false) settings.push([ACCESS_SETTINGS.acls, 'off']);
   if (isPrivate === true) settings.push([ACCESS_SETTINGS.publicBlocks, PUBLIC_BLOCKS.join(',')], [ACCESS_SETTINGS.acl, undefined]);
   if (policy !== undefined) settings.push([ACCESS_SETTINGS.policy, policy ?? undefined]);
   if (isPrivate === false) settings.push([ACCESS_SETTINGS.publicBlocks, undefined]);
+  if (change.acls === true) settings.push([ACCESS_SETTINGS.acls, 'on']);
   return settings;
 }

@@ -48,6 +48,7 @@ const setFields = {
   owner: about('Null leaves the bucket without an owner.', v.nullish(text)),
   policy: about('The JSON text. Null removes the policy.', v.nullish(text)),
   private: about('Switches all of Block Public Access on or off. True also removes the ACL.', v.optional(flag)),
+  acls: about('False ignores all ACLs, as MinIO does. True applies them, also those that are stored.', v.optional(flag)),
   versioning: v.optional(versioningSchema),
 };
 
@@ -224,7 +225,7 @@ export const bucketOperations = [
     request: setFields,
     answer: bucketReportSchema,
     route: byName,
-    audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private'] },
+    audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private', 'acls'] },
     run: async (host, request) => bucketReport(host, await setBucket(host, request)),
   }),
   operation({

@@ -33,6 +33,7 @@ export const bucketAccessReportSchema = v.object({
   policy_unreadable: about('If the policy cannot be parsed, every request to the bucket is refused.', flag),
   /** A grantee is `user NAME`, `bucket-owner`, `everyone`, `authenticated` or `log-delivery`. */
   acl: v.array(v.object({ grantee: text, permission: text })),
+  acls_ignored: about('Requests cannot set an ACL, and an upload that names one stays private.', v.optional(flag)),
   ownership: v.nullable(text),
   public_access_blocks: about('The Block Public Access settings that are on, for the bucket or for the server.', texts),
 });

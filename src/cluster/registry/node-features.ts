@@ -1,18 +1,22 @@
 /** Tells which format features the nodes know. A node that lacks one can no longer follow or lead a partition that has gained it. */
 import { isDeepStrictEqual } from 'node:util';
 import { refuse } from '../../base/errors.js';
-import type { OptionalFeature } from '../../disk/identity/features.js';
+import { OPTIONAL_FEATURES, type OptionalFeature } from '../../disk/identity/features.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { NODES_PREFIX } from '../api/keys.js';
 import { REJOIN_SECONDS } from '../limits.js';
 import { decodeRecord, encodeRecord, nodeSchema } from './records.js';
 import type { Registry } from './registry.js';
 
+/** What a node announces: the format features, and the shared settings that an earlier release would overlook. */
+export const NODE_FEATURES = [...OPTIONAL_FEATURES, 'minio-compat'] as const;
+type NodeFeature = (typeof NODE_FEATURES)[number];
+
 /** Release 0.2.0 has these features, but does not announce them. */
 const UNANNOUNCED: readonly string[] = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'];
 
 /** Returns the nodes that lack a feature. A stopped node counts with the release that it last ran. */
-export function nodesWithout({ nodes, alive }: Registry, feature: OptionalFeature): string[] {
+export function nodesWithout({ nodes, alive }: Registry, feature: NodeFeature): string[] {
   return [...new Map<string, { features?: string[] | undefined }>([...nodes, ...alive])]
     .filter(([, { features = UNANNOUNCED }]) => !features.includes(feature))
     .map(([name]) => name);
@@ -28,7 +32,7 @@ export function allNodesKnow(registry: Registry, feature: OptionalFeature, nowSe
  * @param what names the feature in the message
  * @throws OperatingError EBUSY, naming the nodes that lack the feature
  */
-export function checkNodesKnow(registry: Registry, feature: OptionalFeature, what = `the feature "${feature}"`): void {
+export function checkNodesKnow(registry: Registry, feature: NodeFeature, what = `the feature "${feature}"`): void {
   const names = nodesWithout(registry, feature).map((name) => (registry.alive.has(name) ? name : `${name} (stopped)`));
   if (names.length > 0)
     refuse(

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { randomIdText } from '../../base/data/ids.js';
 import type { Client } from '../../frontend/s3/api/caller.js';
-import type { S3Response } from '../../frontend/s3/api/exchange.js';
+import type { Compat, S3Response } from '../../frontend/s3/api/exchange.js';
 import type { BodyBytes, Limits } from '../../frontend/s3/api/load.js';
 import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
 import type { ScreenedRequest } from '../../frontend/s3/api/site.js';
@@ -18,6 +18,7 @@ import { addressGroup, type Proxies } from '../../frontend/s3/overload/addresses
 import type { Admission } from '../../frontend/s3/overload/admission.js';
 import { asS3Error, S3Error } from '../../frontend/s3/protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MS, STALL_MS } from '../../frontend/s3/protocol/limits.js';
+import { storedTarget } from '../../frontend/s3/protocol/leading-slashes.js';
 import { createsBucket, parseRequestUri } from '../../frontend/s3/protocol/request-uri.js';
 import { bucketOfSite, errorPage, parseSiteTarget, WEBSITE_HOP } from '../../frontend/s3/protocol/website.js';
 import type { BucketLocator } from '../partitions/bucket-map.js';
@@ -31,6 +32,7 @@ import { ROUTER_GRACE_MS, SMALL_BODY_BYTES, UNVERIFIED_BODY_BYTES } from './limi
 export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partition'> {
   /** The name under which BUCKET.NAME addresses a bucket. */
   readonly domain?: string | undefined;
+  readonly compat?: Compat | undefined;
   readonly peers: Peers;
   readonly buckets: BucketLocator;
   /** Without them, all content passes through the leaders. */
@@ -169,16 +171,18 @@ class Router implements Responder {
       url: website === undefined ? url : WEBSITE_HOP + url,
       rawHeaders,
       partition,
-      envelope: { client, domain: this.#domain, website },
+      envelope: { client, domain: this.#domain, website, compat: website === undefined ? this.options.compat : undefined },
       body: await bodyOf(arrival, incoming, streams),
     };
   }
 
   /** @throws S3Error */
   #locate(method: string, url: string, { headers }: Incoming, website: string | undefined): () => number {
-    const { buckets, peers } = this.options;
+    const { buckets, peers, compat } = this.options;
     const target =
-      website === undefined ? parseRequestUri(url, headers.get('host') ?? '', this.#domain) : parseSiteTarget(method, url, website);
+      website === undefined
+        ? storedTarget(parseRequestUri(url, headers.get('host') ?? '', this.#domain), compat)
+        : parseSiteTarget(method, url, website);
     return () => buckets.partitionOf(target.bucket, target.key) ?? buckets.choose(peers.view, createsBucket(method, target));
   }
 

@@ -42,6 +42,7 @@ export const s3ReportSchema = v.object({
   domain: v.nullable(text),
   region: text,
   signature_v2: flag,
+  compat: about('The server whose defaults apply. It is absent for those of AWS.', v.optional(v.literal('minio'))),
   block_public_access: flag,
   limits: v.object(v.entriesFromList(LIMIT_NAMES, count)),
   trusted_proxies: texts,
@@ -72,7 +73,7 @@ export type S3Report = Infer<typeof s3ReportSchema>;
 /** Returns null if S3 is not enabled. */
 export function s3Report(settings: S3Settings | undefined, server?: S3Server, error?: string): S3Report | null {
   if (settings === undefined) return null;
-  const { tls, domain, region, signatureV2 } = settings;
+  const { tls, domain, region, signatureV2, compat } = settings;
   const workers = server?.workers;
   return {
     endpoint: server?.url ?? null,
@@ -82,7 +83,8 @@ export function s3Report(settings: S3Settings | undefined, server?: S3Server, er
     key: tls?.key ?? null,
     domain: domain ?? null,
     region,
-    signature_v2: signatureV2,
+    signature_v2: signatureV2 || compat === 'minio',
+    ...(compat && { compat }),
     block_public_access: settings.blockPublicAccess ?? false,
     limits: server?.limits ?? resolveLimits(settings.limits),
     trusted_proxies: settings.trustedProxies ?? [],

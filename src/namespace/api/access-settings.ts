@@ -5,6 +5,8 @@ export const ACCESS_SETTINGS = {
   /** The document as it was given. */
   policy: 'policy',
   acl: 'acl',
+  /** The operator's choice, `on` or `off`. Without one, ACLs are off in a bucket from MinIO. */
+  acls: 'acls',
   ownership: 'ownership',
   /** The names of the Block Public Access settings that are on, separated by commas. */
   publicBlocks: 'public-access-block',

@@ -22,8 +22,8 @@ const NAME = 's3';
 const ALERTS = 'alerts';
 const SCHEDULE = 'snapshot-schedule';
 
-const { domain, region, signatureV2, blockPublicAccess, limits, workers } = s3SettingsSchema.entries;
-const sharedSchema = v.object({ domain, region, signatureV2, blockPublicAccess, limits, workers });
+const { domain, region, signatureV2, compat, blockPublicAccess, limits, workers } = s3SettingsSchema.entries;
+const sharedSchema = v.object({ domain, region, signatureV2, compat, blockPublicAccess, limits, workers });
 
 /** The settings that belong to one machine. */
 export type OwnS3Settings = Pick<S3Settings, 'host' | 'port' | 'tls' | 'trustedProxies'>;

@@ -185,12 +185,13 @@ function workersText({ wanted, pids, replaced }: NonNullable<S3Report['workers']
 }
 
 /** Limits that have their defaults are left out. */
-export function s3Fields({ endpoint, listen, limits, trusted_proxies: proxies, load, website, workers }: S3Report): Labelled {
+export function s3Fields({ endpoint, listen, compat, limits, trusted_proxies: proxies, load, website, workers }: S3Report): Labelled {
   const defaults = resolveLimits();
   return {
     s3: endpoint ?? `enabled for ${listen}, not running`,
     websites:
       website && (website.sites ?? `enabled for ${website.listen}, not running${website.error === null ? '' : `: ${website.error}`}`),
+    's3 compat': compat,
     's3 limits': countsText(LIMIT_NAMES.filter((name) => limits[name] !== defaults[name]).map((name) => [name, limits[name]])),
     's3 proxies': proxies.length > 0 && proxies.join(', '),
     's3 load': load && `${plural(load.connections, 'connection')}, ${plural(load.requests, 'request')} in flight`,

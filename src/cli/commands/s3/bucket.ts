@@ -82,6 +82,8 @@ Buckets cannot be nested.`,
       '--no-policy': "remove the bucket's policy",
       '--private': "remove the bucket's ACL, and switch all of Block Public Access on",
       '--no-private': "switch the bucket's Block Public Access off",
+      '--acls': 'apply ACLs, also in a bucket from MinIO',
+      '--no-acls': 'ignore all ACLs, as MinIO does',
       ...VERSIONING,
       '--suspend-versioning': { about: 'make no further versions; the existing ones stay', conflicts: ['versioning', 'objectLock'] },
     },
@@ -96,16 +98,18 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       'photos backups --private --no-policy',
       'photos backups --object-lock --retention 90d --compliance',
     ],
-  }).action(async ({ output, ask, usage }, { bucket: name, private: isPrivate, ...given }) => {
+  }).action(async ({ output, ask, usage }, { bucket: name, private: isPrivate, acls, ...given }) => {
     const versioning = versioningOf(given);
     const owner = typeof given.owner === 'boolean' ? null : given.owner;
     const policy = typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
-    if ([versioning, owner, policy, isPrivate].every((each) => each === undefined)) usage('give an option to change, such as --versioning');
-    const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate });
+    if ([versioning, owner, policy, isPrivate, acls].every((each) => each === undefined))
+      usage('give an option to change, such as --versioning');
+    const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate, acls });
     if (owner !== undefined) output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
     if (policy !== undefined) output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
     if (isPrivate !== undefined) output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
-    if (policy !== undefined || isPrivate !== undefined) output.line(EXPOSURES[changed.public]);
+    if (acls !== undefined) output.line(acls ? 'ACLs apply, including those that were stored earlier.' : 'ACLs are ignored.');
+    if (policy !== undefined || isPrivate !== undefined || acls !== undefined) output.line(EXPOSURES[changed.public]);
     if (versioning !== undefined) printVersioning(output, changed);
   }),
   remoteCommand('show', "show a bucket's policy, ACL, ownership, Block Public Access and uploads", {
@@ -122,6 +126,7 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     output.field('blocks', formatNames(found.public_access_blocks));
     output.field('ownership', ownership ?? '-');
     output.field('acl', ownership === 'BucketOwnerEnforced' ? 'disabled' : formatNames(grants));
+    if (found.acls_ignored === true) output.field('new acls', 'ignored');
     output.field('policy', policy === null ? '-' : 'as follows');
     if (policy !== null) output.fileText(policy.replaceAll('\r\n', '\n').trimEnd());
     if (found.policy_unreadable)

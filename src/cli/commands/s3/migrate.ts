@@ -15,6 +15,7 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { names } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
+import { minioDifferences } from './minio-differences.js';
 
 /** The command looks at the first interval, which grows to the second. */
 const [POLL_MS_MIN, POLL_MS_MAX] = [20, 250];
@@ -93,6 +94,7 @@ function verdictOf(runs: readonly Migration[], refused: readonly Refused[]): rea
 
 async function report({ output, pool }: Session, client: Client, runs: readonly Migration[], refused: readonly Refused[]): Promise<void> {
   output.endProgress();
+  if (runs.some((run) => run.from_minio)) for (const line of await minioDifferences(client, pool)) output.line(line);
   const buckets: (Migration & { readonly problems: readonly Problem[] })[] = [];
   for (const run of runs) buckets.push({ ...run, problems: await problemsOf(client, run) });
   const rows = runs.map((run) => [

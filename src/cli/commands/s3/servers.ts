@@ -54,6 +54,7 @@ Example:
       '--domain <NAME>': 'also accept requests to the host BUCKET.NAME',
       '--region <NAME>': { about: 'the region', default: DEFAULT_REGION },
       '--signature-v2': 'also accept the obsolete Signature Version 2',
+      '--compat <SERVER>': 'use the defaults of another server; the only one is "minio"',
       '--block-public-access': 'refuse and ignore public ACLs and bucket policies in all buckets',
       '--limit <NAME=COUNT>': repeated('change a limit on connections, requests or their rate'),
       '--workers <COUNT>': 'the processes that serve requests; by default one for every two processors, and at most 8',
@@ -64,6 +65,10 @@ The pool's daemon serves S3 at once, and at every later "ostraka mount" or
 "ostraka serve". Each call replaces all earlier options. With port 0 the daemon
 picks a free port at each start, and "ostraka status" shows it.
 
+--compat minio accepts any region and Signature Version 2, allows web pages of
+any origin unless a bucket has CORS rules, drops the leading slashes of keys,
+ignores new ACLs, and lets every user call AssumeRole for its own rights.
+
 The limits and their defaults are below. "requests" are those in flight. "rate"
 and "failures" are counted each second. A limit for an address, for a key or for
 anonymous requests keeps its proportion to the total unless you give it.
@@ -73,13 +78,14 @@ ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).jo
   }).action(
     async (
       { context, output, pool },
-      { domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy, workers, ...given },
+      { domain, region, signatureV2 = false, compat, blockPublicAccess, limit, trustedProxy, workers, ...given },
     ) => {
       const settings: S3Settings = {
         ...listeningOf(given),
         ...(domain !== undefined && { domain: parseDomain(domain) }),
         region: parseRegion(region),
         signatureV2,
+        ...(compat !== undefined && { compat: parseCompat(compat) }),
         ...(blockPublicAccess && { blockPublicAccess }),
         ...(limit && { limits: parseLimits(limit) }),
         ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
@@ -224,6 +230,10 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
     limits[name] = count;
   }
   return limits;
+}
+
+function parseCompat(text: string): 'minio' {
+  return text.trim().toLowerCase() === 'minio' ? 'minio' : invalid('--compat', text, 'Give "minio", or leave the option out.');
 }
 
 function parseWorkers(text: string): number {

@@ -37,10 +37,13 @@ export interface ConsoleBackend {
   /** Returns the SHA-256 of the token for /metrics, in hexadecimal. */
   metricsTokenSha256(): string | undefined;
   /** Returns the S3 server's present settings, which also apply to a user's requests through the console. */
-  s3Settings(): Pick<S3ServerOptions, 'region' | 'blockPublicAccess'>;
+  s3Settings(): Pick<S3ServerOptions, 'region' | 'blockPublicAccess' | 'compat'>;
 }
 
-type SharedOptions = Omit<S3ServerOptions, 'store' | 'domain' | 'region' | 'blockPublicAccess' | 'signatureV2' | 'limits' | 'site'>;
+type SharedOptions = Omit<
+  S3ServerOptions,
+  'store' | 'domain' | 'region' | 'blockPublicAccess' | 'signatureV2' | 'compat' | 'limits' | 'site'
+>;
 
 export interface ConsoleOptions extends SharedOptions {
   readonly pool: string;

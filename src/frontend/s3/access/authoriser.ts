@@ -8,6 +8,7 @@
  */
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import { trusts } from '../api/role-trust.js';
+import type { S3ServerOptions } from '../api/server.js';
 import type { ServedAccounts } from '../api/store.js';
 import { evaluate } from '../policy/evaluate.js';
 import {
@@ -69,10 +70,10 @@ export class Authoriser {
 
   constructor(
     private readonly accounts: ServedAccounts,
-    private readonly environment: Environment & { readonly blockPublicAccess?: boolean | undefined },
+    private readonly environment: Environment & Pick<S3ServerOptions, 'blockPublicAccess' | 'compat'>,
   ) {
     this.#identities = new IdentityPolicies(accounts);
-    this.#buckets = new BucketRuleCache(environment.blockPublicAccess === true);
+    this.#buckets = new BucketRuleCache(environment.blockPublicAccess === true, environment.compat);
   }
 
   rulesOf(bucket: Bucket): BucketRules {

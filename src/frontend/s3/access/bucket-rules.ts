@@ -1,8 +1,10 @@
 /** Reads the settings of a bucket that concern access: its policy, its ACL, its object ownership and its Block Public Access. */
 import { LRUCache } from 'lru-cache';
+import * as v from 'valibot';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
+import type { Compat } from '../api/exchange.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
 import { decodeBucketAcl, PRIVATE_ACL, type Acl } from './acl.js';
@@ -22,6 +24,8 @@ export interface BucketRules {
   readonly acl: Acl;
   /** False if ACLs are disabled, or if no object of the bucket has ever had one. A refusal then need not read the object. */
   readonly usesObjectAcls: boolean;
+  /** True if requests cannot set an ACL. As in MinIO, an upload that names one succeeds. */
+  readonly ignoresAcls: boolean;
   readonly ownership: Ownership | undefined;
   /** Those of the bucket and those of the server. */
   readonly blocks: ReadonlySet<PublicBlock>;
@@ -43,6 +47,16 @@ function storedPolicy({ name, settings }: Bucket): BucketRules['policy'] {
   }
 }
 
+/** Matches the record of a migration from MinIO. */
+const fromMinioSchema = v.pipe(v.string(), v.parseJson(), v.object({ last: v.object({ from_minio: v.literal(true) }) }));
+
+/** Returns undefined if the bucket leaves the choice to the server. */
+function hasAclsOff({ settings }: Bucket): boolean | undefined {
+  const chosen = settings.get(ACCESS_SETTINGS.acls);
+  if (chosen !== undefined) return chosen !== 'on';
+  return v.safeParse(fromMinioSchema, settings.get('migration')).success || undefined;
+}
+
 export class BucketRuleCache {
   /** A change of a bucket replaces its object, so an entry is never outdated. An entry keeps all of the bucket's settings in memory. */
   readonly #rules = new LRUCache<Bucket, BucketRules>({
@@ -50,7 +64,10 @@ export class BucketRuleCache {
     sizeCalculation: (_, { settings }) => [...settings.values()].reduce((sum, text) => sum + text.length, 100),
   });
 
-  constructor(private readonly blocksAll: boolean) {}
+  constructor(
+    private readonly blocksAll: boolean,
+    private readonly compat?: Compat,
+  ) {}
 
   of(bucket: Bucket): BucketRules {
     let rules = this.#rules.get(bucket);
@@ -62,12 +79,15 @@ export class BucketRuleCache {
     const { settings } = bucket;
     const policy = storedPolicy(bucket);
     const ownership = OWNERSHIPS.find((each) => each === settings.get(ACCESS_SETTINGS.ownership));
-    const usesAcls = ownership !== 'BucketOwnerEnforced';
+    // Only the bucket's own settings disable stored ACLs, which would otherwise return in a copy on another server.
+    const isOff = hasAclsOff(bucket);
+    const usesAcls = isOff !== true && ownership !== 'BucketOwnerEnforced';
     return {
       policy,
       hasPublicPolicy: typeof policy === 'object' && isPublic(policy),
       acl: usesAcls ? decodeBucketAcl(settings.get(ACCESS_SETTINGS.acl)) : PRIVATE_ACL,
       usesObjectAcls: usesAcls && settings.has(ACCESS_SETTINGS.objectAcls),
+      ignoresAcls: isOff ?? this.compat === 'minio',
       ownership,
       blocks: new Set(this.blocksAll ? PUBLIC_BLOCKS : storedBlocks(bucket)),
     };

@@ -35,7 +35,12 @@ export interface Body {
   buffer(bytesMax: number, ownChecksum?: boolean): Promise<Buffer>;
 }
 
+/** The server whose defaults apply in place of those of AWS. */
+export type Compat = 'minio';
+
 export interface S3Request {
+  /** A request of the console or to a website never has this. */
+  readonly compat?: Compat | undefined;
   /** It is absent for S3. A request to STS has its parameters in `query`, also those of its body. */
   readonly service?: 'sts' | 'website';
   /** The query of a request to a website, as it appears in a URL. */
@@ -43,7 +48,7 @@ export interface S3Request {
   readonly method: string;
   /** From the host name or the path. It is empty for a request to the service. */
   readonly bucket: string;
-  /** Percent-decoded, and never normalised. It is empty for a request to a bucket. */
+  /** Percent-decoded, and never normalised except that `compat` drops leading slashes. It is empty for a request to a bucket. */
   readonly key: string;
   /** The decoded parameters, without those of a presigned URL's signature. */
   readonly query: ReadonlyMap<string, string>;

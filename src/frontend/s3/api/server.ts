@@ -4,6 +4,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import type { RequestAudit } from './audit.js';
+import type { Compat } from './exchange.js';
 import type { BodyBytes, GivenLimits, Limits, Load } from './load.js';
 import type { OtherPartitions, PartitionServing } from './partition.js';
 import type { SharedServing } from './shared-load.js';
@@ -31,6 +32,7 @@ export interface S3ServerOptions {
   readonly region: string;
   /** Whether Signature Version 2 is accepted. */
   readonly signatureV2: boolean;
+  readonly compat?: Compat | undefined;
   /** Whether public ACLs and bucket policies are refused and ignored in all buckets. */
   readonly blockPublicAccess?: boolean | undefined;
   /** The limits that differ from the defaults. */

@@ -1,5 +1,6 @@
 /** Finds out how a request is signed, and which user has signed it. */
 import type { Clock } from '../../../base/async/clock.js';
+import type { Compat } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes } from '../protocol/request-uri.js';
 import { TOKEN_NAME, type Signed, type SignedRequest } from './credentials.js';
@@ -16,6 +17,7 @@ export interface Authenticated extends Partial<Verified> {
 export interface AuthenticatorOptions {
   readonly region: string;
   readonly signatureV2: boolean;
+  readonly compat?: Compat | undefined;
   readonly clock: Pick<Clock, 'now'>;
 }
 
@@ -44,11 +46,11 @@ export class Authenticator {
   readonly #v2: SignatureV2 | undefined;
   readonly #clock: AuthenticatorOptions['clock'];
 
-  constructor(accounts: Directory, { region, signatureV2, clock }: AuthenticatorOptions) {
+  constructor(accounts: Directory, { region, signatureV2, compat, clock }: AuthenticatorOptions) {
     const keyring = new Keyring(accounts);
-    this.#v4 = new SignatureV4(keyring, region, 's3');
-    this.#sts = new SignatureV4(keyring, region, 'sts');
-    this.#v2 = signatureV2 ? new SignatureV2(keyring) : undefined;
+    this.#v4 = new SignatureV4(keyring, region, 's3', compat === 'minio');
+    this.#sts = new SignatureV4(keyring, region, 'sts', compat === 'minio');
+    this.#v2 = signatureV2 || compat === 'minio' ? new SignatureV2(keyring) : undefined;
     this.#clock = clock;
   }
 

@@ -5,7 +5,7 @@ import { LRUCache } from 'lru-cache';
 import { isoTime } from '../../../base/values/moment.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
-import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
+import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, REGION_CHARS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
 import { percentEncode, percentEncodePath, type RequestUri } from '../protocol/request-uri.js';
 import {
   expired,
@@ -138,6 +138,7 @@ export class SignatureV4 {
     private readonly keyring: Keyring,
     private readonly region: string,
     private readonly service: 's3' | 'sts',
+    private readonly acceptsAnyRegion: boolean,
   ) {}
 
   /** @param bodySha256 the hash of a body that has been read; by default, the request states it */
@@ -226,7 +227,9 @@ export class SignatureV4 {
       throw malformed(`the credential must be KEY/YYYYMMDD/REGION/${this.service}/aws4_request.`);
     if (date.length !== 8 || !time.startsWith(date)) throw malformed("the credential's date is not the date of the request.");
     if (service !== this.service) throw malformed(`the credential's service must be '${this.service}'.`);
-    if (region !== this.region && !(isGlobal && region === 'us-east-1'))
+    // MinIO's SDKs sign for STS without a region.
+    const isDefault = (isGlobal && region === 'us-east-1') || (service === 'sts' && region === '');
+    if (region !== this.region && !isDefault && !(this.acceptsAnyRegion && region.length <= REGION_CHARS_MAX))
       throw malformed(`the region '${region}' is wrong; expecting '${this.region}'`, this.region);
     const { secret, identity } = this.keyring.find({ id, token }, now);
     const scope = credential.slice(id.length + 1);

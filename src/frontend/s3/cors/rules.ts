@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { type Infer, texts } from '../../../base/data/schemas.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
-import type { S3Response } from '../api/exchange.js';
+import type { Compat, S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
 import { PREFLIGHT_HEADERS_MAX } from '../protocol/limits.js';
 
@@ -36,6 +36,19 @@ export function rulesOf({ settings }: Bucket): readonly CorsRule[] | undefined {
   return parsed.get(settings);
 }
 
+const MINIO_METHODS = ['GET', 'PUT', 'HEAD', 'POST', 'DELETE', 'OPTIONS', 'PATCH'];
+/** Browsers take the star for all headers only in a request without credentials. */
+const MINIO_EXPOSED = [
+  ...['Date', 'ETag', 'Server', 'Connection', 'Accept-Ranges', 'Content-Range', 'Content-Encoding', 'Content-Length', 'Content-Type'],
+  ...['Content-Disposition', 'Last-Modified', 'Content-Language', 'Cache-Control', 'Retry-After', 'X-Amz-Bucket-Region', 'Expires', '*'],
+];
+
+/** MinIO allows every origin by name, also outside of buckets. A bucket's own rules take the place of that. */
+function rulesInForce(bucket: Bucket | undefined, headers: Headers, compat: Compat | undefined): readonly CorsRule[] | undefined {
+  if (compat === undefined || bucket?.settings.has(CORS_SETTING) === true) return bucket && rulesOf(bucket);
+  return [{ origins: [headers.get('origin') ?? ''], headers: ['*'], methods: MINIO_METHODS, exposed: MINIO_EXPOSED }];
+}
+
 function matches(pattern: string, text: string): boolean {
   const star = pattern.indexOf('*');
   if (star < 0) return pattern === text;
@@ -64,8 +77,8 @@ function grant(rules: readonly CorsRule[], origin: string, method: string, names
 }
 
 /** Returns the headers for any response to a request, including an error. */
-export function corsHeaders(bucket: Bucket | undefined, method: string, headers: Headers): S3Response['headers'] {
-  const rules = bucket && rulesOf(bucket);
+export function corsHeaders(bucket: Bucket | undefined, method: string, headers: Headers, compat?: Compat): S3Response['headers'] {
+  const rules = rulesInForce(bucket, headers, compat);
   if (rules === undefined) return undefined;
   const origin = headers.get('origin');
   const granted = origin === undefined ? undefined : grant(rules, origin, headers.get('access-control-request-method') ?? method, []);
@@ -74,7 +87,7 @@ export function corsHeaders(bucket: Bucket | undefined, method: string, headers:
 }
 
 /** Answers an OPTIONS request, which browsers never sign. @throws S3Error */
-export function preflight(bucket: Bucket | undefined, headers: Headers): S3Response {
+export function preflight(bucket: Bucket | undefined, headers: Headers, compat?: Compat): S3Response {
   const [origin, method] = [headers.get('origin'), headers.get('access-control-request-method')];
   if (origin === undefined || method === undefined)
     throw new S3Error('BadRequest', 'A preflight request needs the headers Origin and Access-Control-Request-Method.');
@@ -82,7 +95,7 @@ export function preflight(bucket: Bucket | undefined, headers: Headers): S3Respo
   const names = [...new Set(listed.map((name) => name.trim()))].filter((name) => name !== '');
   if (names.length > PREFLIGHT_HEADERS_MAX)
     throw new S3Error('BadRequest', `A preflight request may name ${PREFLIGHT_HEADERS_MAX} headers.`);
-  const granted = grant((bucket && rulesOf(bucket)) ?? [], origin, method, names);
+  const granted = grant(rulesInForce(bucket, headers, compat) ?? [], origin, method, names);
   if (granted === undefined) throw new S3Error('AccessForbidden', undefined, { fields: { Method: method } });
   return { headers: granted };
 }

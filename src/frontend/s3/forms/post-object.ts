@@ -7,6 +7,7 @@ import type { SignedRequest } from '../auth/credentials.js';
 import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
 import { CONTENT_HEADERS } from '../operations/metadata.js';
 import { S3Error } from '../protocol/errors.js';
+import { storedKey } from '../protocol/leading-slashes.js';
 import { FORM_BYTES_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { tagsOfXml } from '../protocol/tags.js';
 import { asBytes, percentEncode, percentEncodePath } from '../protocol/request-uri.js';
@@ -95,7 +96,7 @@ export async function postObject(
   context: FormContext,
   request: SignedRequest,
   source: Source,
-  { bucketUrl, client, notes }: Pick<S3Request, 'bucketUrl' | 'client' | 'notes'>,
+  { bucketUrl, client, notes, compat }: Pick<S3Request, 'bucketUrl' | 'client' | 'notes' | 'compat'>,
 ): Promise<S3Response> {
   const { authenticator, resources, handler, clock } = context;
   const { bucket } = request.target;
@@ -104,7 +105,7 @@ export async function postObject(
   const { identity, signature } = authenticator.authenticateForm(form.fields);
   notes.identity = identity;
   const fields = fieldsOf(form, bucket);
-  const key = fields.get('key') ?? '';
+  const key = storedKey(fields.get('key') ?? '', compat);
   notes.key = key;
   if (key === '') throw new S3Error('InvalidArgument', 'The form needs a field named "key" before its file.');
   const range = identity === undefined ? { min: 0, max: Infinity } : checkPolicy(fields, clock.now().seconds);

@@ -4,7 +4,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { randomIdText } from '../../../base/data/ids.js';
 import { ignoreFailure, isErrno } from '../../../base/errors.js';
 import { DIRECT_VERSION, type Tunnel } from '../api/direct.js';
-import type { Handler, S3Response, S3Request } from '../api/exchange.js';
+import type { Compat, Handler, S3Response, S3Request } from '../api/exchange.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
@@ -17,6 +17,7 @@ import type { Hasher } from '../hashing/hasher.js';
 import { addressGroup, type Proxies } from '../overload/addresses.js';
 import type { Admission } from '../overload/admission.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
+import { storedTarget, withCompat } from '../protocol/leading-slashes.js';
 import { FAILURE_LOG_MS, HEADERS_MAX } from '../protocol/limits.js';
 import { parseRequestUri, percentEncode, type RequestUri } from '../protocol/request-uri.js';
 import { bucketOfSite, ERROR_CODE, errorPage, parseSiteTarget, WEBSITE_HOP } from '../protocol/website.js';
@@ -40,6 +41,8 @@ export interface Arrival {
   /** It is set if a cluster's router has sent the request. */
   readonly envelope?: Envelope | undefined;
 }
+
+type Circumstances = Pick<S3Request, 'client' | 'notes' | 'compat'> & { readonly id: string; readonly tunnel: Tunnel | undefined };
 
 /** @throws S3Error */
 export function checkHeaderCount({ rawHeaders }: IncomingMessage): void {
@@ -121,7 +124,8 @@ export class Dispatcher {
         await confirm();
         return await outgoing.send(answer);
       }
-      const target = this.#targetOf(method, url, headers.get('host') ?? '', envelope);
+      const compat = this.#compatOf(envelope);
+      const target = storedTarget(this.#targetOf(method, url, headers.get('host') ?? '', envelope), compat);
       path = target.path;
       record.target = target;
       if (partition !== undefined) await partition.prepare(target.bucket, target.key);
@@ -131,11 +135,11 @@ export class Dispatcher {
       if (method === 'OPTIONS') {
         notes.operation = 'Preflight';
         await ticket.admit(undefined, { ...target, method }, 0);
-        answer = preflight(bucket, headers);
+        answer = preflight(bucket, headers, compat);
       } else {
-        outgoing.addHeaders(corsHeaders(bucket, method, headers));
+        outgoing.addHeaders(corsHeaders(bucket, method, headers, compat));
         const tunnel = envelope?.direct === DIRECT_VERSION ? new ConnectionTunnel(connection, incoming, outgoing) : undefined;
-        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id, tunnel }, signed);
+        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id, tunnel, compat }, signed);
         record.error = answer.headers?.[ERROR_CODE]?.toString();
       }
       if (partition !== undefined) await confirm();
@@ -157,6 +161,10 @@ export class Dispatcher {
       await answer?.close?.().catch(ignoreFailure);
       ticket.end();
     }
+  }
+
+  #compatOf(envelope: Envelope | undefined): Compat | undefined {
+    return this.options.websites === undefined ? (envelope ?? this.options).compat : undefined;
   }
 
   /** @throws S3Error */
@@ -186,7 +194,7 @@ export class Dispatcher {
     request: SignedRequest,
     incoming: Incoming,
     ticket: Ticket,
-    { client, notes, id, tunnel }: Pick<S3Request, 'client' | 'notes'> & { readonly id: string; readonly tunnel: Tunnel | undefined },
+    { client, notes, id, tunnel, compat }: Circumstances,
     signed: ((keyId: string) => void) | undefined,
   ): Promise<S3Response> {
     const { method, target } = request;
@@ -194,7 +202,8 @@ export class Dispatcher {
     const special = search === undefined ? answerMinioPath(this.options.store, request) : undefined;
     if (special !== undefined) return special;
     // Every operation runs through this function, once its signature is verified or known to be absent.
-    const handler: Handler = (verified) => {
+    const handler: Handler = (given) => {
+      const verified = withCompat(given, compat);
       const keyId = notes.identity?.keyId;
       if (keyId !== undefined) signed?.(keyId);
       return ticket.admit(keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified);
@@ -211,7 +220,7 @@ export class Dispatcher {
       return answerSts({ authenticator: this.#authenticator, handler }, request, incoming, { bucketUrl, client, notes, id });
     if (isFormUpload(request)) {
       const context = { authenticator: this.#authenticator, resources: this.#resources, handler, clock: this.clock };
-      return postObject(context, request, incoming, { bucketUrl, client, notes });
+      return postObject(context, request, incoming, { bucketUrl, client, notes, compat });
     }
     const { identity, signature, query, headers, chunks } = this.#authenticator.authenticate(request);
     notes.identity = identity;

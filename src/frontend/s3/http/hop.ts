@@ -32,6 +32,8 @@ const envelopeSchema = v.object({
   client: v.object({ address: v.string(), secure: v.boolean(), tlsVersion: v.optional(v.string()) }),
   /** The router's name for virtual hosts. */
   domain: v.optional(v.string()),
+  /** The router has read the key in this way, and the leader must find the same one. */
+  compat: v.optional(v.literal('minio')),
   /** The bucket whose website the request is for. */
   website: v.optional(v.string()),
   /** The router sends the body only after `100 Continue`. */

@@ -83,7 +83,7 @@ async function readConfiguration(call: Call): Promise<Map<string, string>> {
   const configuration = await optionalDocument(call, 'CreateBucketConfiguration');
   if (configuration?.optional('Location') ?? configuration?.optional('Bucket')) throw notImplemented('A directory bucket');
   const location = configuration?.only('LocationConstraint', 'Tags').optional('LocationConstraint')?.text.trim() ?? '';
-  if (location !== '' && location !== call.region)
+  if (location !== '' && location !== call.region && call.request.compat === undefined)
     throw new S3Error('IllegalLocationConstraintException', `The region of this server is ${call.region}, not ${location}.`);
   const list = configuration?.optional('Tags');
   const tags = list && tagsOfXml(list, BUCKET_TAGS_MAX);

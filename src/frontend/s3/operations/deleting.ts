@@ -8,6 +8,7 @@ import { invalidArgument, type BucketCall } from '../calls/call.js';
 import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from '../calls/limits.js';
 import { causeOf, causeOfReplicable } from '../events/cause.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
+import { storedKey } from '../protocol/leading-slashes.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
 import { DELETE_MARKER, namedVersion, objectNameOf, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
@@ -48,7 +49,8 @@ async function readDeletions({ request, clock }: BucketCall): Promise<{ deletion
       const text = object.optional(name)?.text;
       if (text !== undefined) conditions.set(header, text.trim());
     }
-    return { key: object.required('Key').text, versionId: object.optional('VersionId')?.text || undefined, conditions };
+    const key = storedKey(object.required('Key').text, request.compat);
+    return { key, versionId: object.optional('VersionId')?.text || undefined, conditions };
   });
   return { deletions, quiet: /^\s*(true|1)\s*$/i.test(document.optional('Quiet')?.text ?? '') };
 }

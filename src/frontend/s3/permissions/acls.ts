@@ -10,7 +10,7 @@ import { causeOf } from '../events/cause.js';
 import { S3Error } from '../protocol/errors.js';
 import type { XmlElement } from '../protocol/xml.js';
 import { headObject, notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
-import { ACL_HEADERS, aclDocument, aclOfHeaders, aclOfXml, namesAcl } from './acl-formats.js';
+import { ACL_HEADERS, aclDocument, aclOfHeaders, aclOfXml, cannedAcl, cannedName, namesAcl } from './acl-formats.js';
 
 /** @throws S3Error AccessDenied */
 export function checkNotBlocked(call: BucketCall, acl: Acl): void {
@@ -35,7 +35,18 @@ async function readRequest(call: BucketCall): Promise<XmlElement | undefined> {
   return document;
 }
 
+/** MinIO looks only at the canned ACL or at the permission of the first grant, and never grants anything. */
+function minioAccepts({ request }: BucketCall, document: XmlElement | undefined): boolean {
+  if (document === undefined) return cannedName(request.headers) === 'private';
+  return document.optional('AccessControlList')?.children[0]?.optional('Permission')?.text.trim() === 'FULL_CONTROL';
+}
+
 function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: string | undefined): Acl {
+  if (call.authoriser.rulesOf(call.bucket).ignoresAcls) {
+    // The private ACL is stored, so that an earlier one does not return when ACLs are switched on.
+    if (minioAccepts(call, document)) return cannedAcl('private', owner);
+    throw new S3Error('NotImplemented', 'This bucket ignores ACLs. The operator can switch them on with "ostraka bucket set --acls".');
+  }
   const acl = document === undefined ? aclOfHeaders(call, call.request.headers, owner) : aclOfXml(call, document, owner);
   checkNotBlocked(call, acl);
   return acl;

@@ -2,7 +2,7 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { asOperatingError } from '../../../base/errors.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
-import { encodeBucketAcl, isPublicGrant, type Acl } from '../access/acl.js';
+import { encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
 import { OWNERSHIPS, PUBLIC_BLOCKS, storedBlocks } from '../access/bucket-rules.js';
 import { POLICY_BODY_BYTES_MAX } from '../access/limits.js';
 import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
@@ -102,7 +102,7 @@ export function accessSettingsOfNewBucket(call: BucketCall): Map<string, string>
   const { bucket, request } = call;
   const header = 'x-amz-object-ownership';
   const ownership = request.headers.get(header) ? choiceOf(request.headers, header, OWNERSHIPS) : undefined;
-  const acl = aclOfHeaders(call, request.headers, undefined);
+  const acl = call.authoriser.rulesOf(bucket).ignoresAcls ? PRIVATE_ACL : aclOfHeaders(call, request.headers, undefined);
   const stored = encodeBucketAcl(acl);
   const settings = new Map<string, string>();
   if (ownership === 'BucketOwnerEnforced' && grantsToOthers(acl)) throw new S3Error('InvalidBucketAclWithObjectOwnership');

@@ -21,7 +21,8 @@ export function policyHeaders(headers: Headers): Headers {
 function aclOfNewObject(call: BucketCall, headers: Headers): Acl {
   const { authoriser, bucket, request } = call;
   const { by } = demand(call, { action: 's3:PutObject', bucket, key: request.key, content: { headers } });
-  const { ownership } = authoriser.rulesOf(bucket);
+  const { ownership, ignoresAcls } = authoriser.rulesOf(bucket);
+  if (ignoresAcls) return PRIVATE_ACL;
   const isForOwner = cannedName(headers) === 'bucket-owner-full-control';
   // A user whose own policies allow the write acts for the bucket's owner, like a user of the owner's account on AWS.
   const isGuest = by !== 'identity policy' && request.identity?.session?.role === undefined && request.identity?.user.name !== bucket.owner;

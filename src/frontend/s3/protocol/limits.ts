@@ -134,3 +134,6 @@ export const FORM_PIECE_BYTES = 16 * KiB;
 
 /** A website configuration with the most rules that AWS allows fits. */
 export const WEBSITE_XML_BYTES_MAX = 128 * KiB;
+
+/** The region of a signature if any is accepted. It is part of the name under which a signing key is kept. */
+export const REGION_CHARS_MAX = 256;

@@ -15,7 +15,7 @@ import type { ConditionKey } from '../policy/keys.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { newTemporaryKeyId } from '../sso/web-token.js';
-import { EXTERNAL_ID_CHARS_MAX, SESSION_SECONDS } from './limits.js';
+import { EXTERNAL_ID_CHARS_MAX, OWN_SESSION_SECONDS, SESSION_SECONDS } from './limits.js';
 import { durationOf, invalid, refuseOthers, sessionPoliciesOf } from './parameters.js';
 import { STS_VERSION } from './protocol.js';
 import { assumeRoleWithWebIdentity, WEB_IDENTITY_ACTION, WEB_IDENTITY_PARAMETERS } from './web-identity.js';
@@ -54,8 +54,8 @@ function demand(call: StsCall, wanted: Wanted): Decision {
 }
 
 /** Returns the element `Credentials`. */
-function issue({ accounts, clock, random, request, identity }: StsCall, seconds: number, role: Claims['role']): string {
-  const policies = sessionPoliciesOf(request.query, accounts);
+function issue({ accounts, clock, random, request, identity }: StsCall, seconds: number, role: Claims['role'], isMinio = false): string {
+  const policies = sessionPoliciesOf(request.query, accounts, isMinio);
   // The key may have been deleted while the request waited to be admitted.
   const key = accounts.accessKey(identity.keyId);
   if (key === undefined) throw new S3Error('InvalidAccessKeyId');
@@ -72,9 +72,22 @@ function issue({ accounts, clock, random, request, identity }: StsCall, seconds:
   return group('Credentials', ...parts, element('Expiration', isoTime(expiresSeconds)));
 }
 
+/** MinIO ignores the role, and gives the user's own rights. That is what GetSessionToken does, so a Deny of either action refuses it. */
+function assumeOwnRights(call: StsCall): string {
+  const { authoriser, request, identity } = call;
+  const decision = authoriser.authorise(request, { action: 'sts:AssumeRole' });
+  if (decision.statement?.effect === 'Deny') throw denied(call, 'sts:AssumeRole', explain(decision, 'sts:AssumeRole'));
+  demand(call, { action: 'sts:GetSessionToken' });
+  const credentials = issue(call, durationOf(request.query, OWN_SESSION_SECONDS), undefined, true);
+  return credentials + group('AssumedRoleUser', element('AssumedRoleId', identity.user.name), element('Arn', arnOf(identity)));
+}
+
 function assumeRole(call: StsCall): string {
   const { query, notes } = call.request;
   const [name, session = '', externalId] = [roleNamedBy(query.get('RoleArn') ?? ''), query.get('RoleSessionName'), query.get('ExternalId')];
+  // A deleted role of this pool, or a mistake in the ARN of one, must not yield the user's rights, which may be wider.
+  const meansRole = name !== undefined || call.accounts.role(query.get('RoleArn')?.split('/').at(-1) ?? '') !== undefined;
+  if (!meansRole && (call.request.compat === 'minio' || call.authoriser.cameFromMinio(call.request))) return assumeOwnRights(call);
   if (name === undefined) throw invalid(`RoleArn must have the form ${roleArn('NAME')}.`);
   if (!SESSION_NAME.test(session)) throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
   notes.requested = { role: name, session };

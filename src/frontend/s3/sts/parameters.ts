@@ -7,6 +7,7 @@ import type { Claims } from '../auth/session-token.js';
 import { ACCOUNT, NAME } from '../policy/arns.js';
 import { parsePolicy } from '../policy/document.js';
 import { quoted } from '../policy/errors.js';
+import { asMinioPolicy } from '../policy/minio.js';
 import { S3Error } from '../protocol/errors.js';
 import { POLICY_ARNS_MAX } from './limits.js';
 
@@ -33,10 +34,12 @@ export function durationOf(
   throw invalid(`DurationSeconds must be a number from ${range.min} to ${range.max}.`);
 }
 
-export function sessionPoliciesOf(parameters: Parameters, accounts: AccountView): Pick<Claims, 'policy' | 'policyNames'> {
+/** @param isMinio gives the parameter `Policy` the meaning that it has in MinIO */
+export function sessionPoliciesOf(parameters: Parameters, accounts: AccountView, isMinio = false): Pick<Claims, 'policy' | 'policyNames'> {
   const given = parameters.get('Policy');
-  const policy = given && withoutByteOrderMark(given);
+  let policy = given && withoutByteOrderMark(given);
   try {
+    if (policy !== undefined && isMinio) policy = asMinioPolicy(policy);
     if (policy !== undefined) parsePolicy(policy, { kind: 'session' });
   } catch (error) {
     throw new S3Error('MalformedPolicyDocument', asOperatingError(error).message);

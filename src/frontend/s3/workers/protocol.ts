@@ -18,7 +18,7 @@ export const DESCRIPTORS = { channel: 3, listener: 4, tables: 5, slabs: 6 } as c
 /** All that a worker needs to serve. */
 export interface WorkerSettings extends Pick<
   S3ServerOptions,
-  'encrypted' | 'host' | 'port' | 'tls' | 'domain' | 'region' | 'signatureV2' | 'blockPublicAccess' | 'trustedProxies'
+  'encrypted' | 'host' | 'port' | 'tls' | 'domain' | 'region' | 'signatureV2' | 'compat' | 'blockPublicAccess' | 'trustedProxies'
 > {
   /** The daemon's `ownBuild`. After an upgrade of the installed files, a new worker has another. */
   readonly build: string;

@@ -192,11 +192,12 @@ class WorkerServer implements S3Server {
   }
 
   #settings(worker: number): WorkerSettings {
-    const { encrypted, host, port, tls, domain, region, signatureV2, blockPublicAccess, trustedProxies, workers, ...rest } = this.options;
+    const { encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies, workers, ...rest } =
+      this.options;
     const { store, websites, partition, others } = rest;
     return {
       ...{ build: ownBuild, worker, workers, limits: this.limits, blobBytesMax: store.blobBytesMax, ticketKeys: this.#ticketKeys },
-      ...{ encrypted, host, port, tls, domain, region, signatureV2, blockPublicAccess, trustedProxies },
+      ...{ encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies },
       keyPair: this.#keyPair,
       websites: websites && { domain: websites.domain, reserved: websites.reserved() },
       partition: partition && { socket: partition.socket, url: partition.url, hasOthers: others !== undefined },

@@ -1,0 +1,32 @@
+/**
+ * Drops the slashes at the start of a key, as MinIO does. This precedes routing and authorisation, so a policy sees the key that the store
+ * gets. MinIO keeps them in the prefix and the markers of a listing of objects.
+ */
+import type { Compat, S3Request } from '../api/exchange.js';
+import { S3Error } from './errors.js';
+import { decodeCopySource, percentEncodePath, type RequestUri } from './request-uri.js';
+
+export const storedKey = (key: string, compat: Compat | undefined): string => (compat === undefined ? key : key.replace(/^\/+/, ''));
+
+/** The path stays as it was signed. @throws S3Error */
+export function storedTarget(target: RequestUri, compat: Compat | undefined): RequestUri {
+  const key = storedKey(target.key, compat);
+  if (key === target.key) return target;
+  // Without a key, the request would act on the bucket.
+  if (key === '') throw new S3Error('InvalidURI', 'The key consists only of slashes.');
+  return { ...target, key };
+}
+
+/** Changes the source of a copy and the prefix of a listing of uploads. Both may be signed, so the request must be verified already. */
+export function withCompat(request: S3Request, compat: Compat | undefined): S3Request {
+  if (compat === undefined) return request;
+  let { headers, query } = request;
+  const source = decodeCopySource(headers.get('x-amz-copy-source') ?? '');
+  if (source?.key.startsWith('/') === true) {
+    const path = percentEncodePath(`${source.bucket}/${storedKey(source.key, compat)}`);
+    headers = new Map(headers).set('x-amz-copy-source', source.versionId === undefined ? path : `${path}?versionId=${source.versionId}`);
+  }
+  const prefix = query.has('uploads') ? storedKey(query.get('prefix') ?? '', compat) : '';
+  if (prefix !== '') query = new Map(query).set('prefix', prefix);
+  return { ...request, headers, query, compat };
+}
