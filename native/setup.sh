@@ -5,7 +5,7 @@
 # Usage: setup.sh [GROUP..]
 # Each group adds the programs for one purpose:
 #   test      "npm test"
-#   long      all long tests; single ones need service, backup, clients, shells, postgres, samba or programs
+#   long      all long tests; single ones need service, backup, clients, servers, shells, postgres, samba or programs
 #   bench     the benchmarks; s3, backup and cluster are for single ones, and cluster also for the cluster's demo
 #   package   "npm run package"
 set -eu
@@ -58,6 +58,9 @@ fi
 if wants long postgres; then
   [ -d /usr/lib/postgresql ] || need postgresql 'a database that the long tests run on a mount'
   command -v pgbackrest >/dev/null 2>&1 || need pgbackrest 'backs that database up to a bucket in the long tests'
+fi
+if wants long servers; then
+  [ -x /usr/bin/python3 ] || need python3 'runs the command that sets up Ceph in the long tests'
 fi
 if wants long samba; then
   { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'shares a mount over SMB in the long tests'
@@ -121,6 +124,7 @@ install_s3_programs() { # PACKAGE..
 if wants long clients; then
   install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client minio-server duckdb-cli duckdb-extension-httpfs
 fi
+if wants long servers; then install_s3_programs minio-server seaweedfs garage; fi
 if wants s3; then install_s3_programs minio-server seaweedfs; fi
 if wants backup; then install_s3_programs minio-server; fi
 
@@ -144,6 +148,26 @@ fi
 if wants test long cluster; then unpack etcd etcd etcd-server "holds a cluster's log"; fi
 if wants long backup; then [ -x /usr/sbin/sshd ] || unpack sshd sshd openssh-server 'receives backups in the tests'; fi
 if wants test long; then unpack nats nats-server nats-server 'receives notifications in the tests'; fi
+
+# Ceph is unpacked with the libraries and Python modules that this machine lacks. See test/long/servers/servers.ts.
+unpack_ceph() {
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/ceph
+  [ ! -x "$prefix/usr/bin/radosgw" ] || return 0
+  command -v apt-get >/dev/null 2>&1 || { say 'Ceph comes only from Debian, so its test is skipped.'; return; }
+  say "unpacking Debian's Ceph into $prefix; the long tests copy from and to it"
+  rm -rf "$prefix" "$prefix.new"
+  mkdir -p "$prefix.new"
+  # shellcheck disable=SC2046 # the names must be split into words
+  download() { apt-get download -q "$@" $(apt-get install -s --no-install-recommends "$@" | awk '/^Inst (lib|python3-)/ { print $2 }'); }
+  set -- radosgw ceph-mon ceph-osd ceph-base ceph-common
+  (
+    cd "$prefix.new"
+    download "$@" || { apt-get update -q && download "$@"; } || exit
+    for package in *.deb; do dpkg-deb -x "$package" . && rm "$package" || exit; done
+  ) >&2 || fail 'the packages could not be fetched. Run "apt-get update" as root, then start again.'
+  mv "$prefix.new" "$prefix"
+}
+if wants long servers; then unpack_ceph; fi
 
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   say 'installing npm packages (npm ci)'

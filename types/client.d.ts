@@ -5728,6 +5728,8 @@ export interface Operations {
       dryRun?: boolean;
       /** Removes the copied versions that the source no longer has. The default is false. */
       delete?: boolean;
+      /** Copies the keys again whose copies were deleted in this pool. */
+      recopy?: boolean;
       /** The source is that of the earlier runs, under another URL. The default is false. */
       newAddress?: boolean;
     };

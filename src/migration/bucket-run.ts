@@ -1,31 +1,36 @@
 /**
- * Migrates one bucket: its versioning and settings, its keys, a second listing that verifies them, and then its lifecycle rules. The rules
+ * Migrates one bucket: its versioning and settings, its keys, second listings that verify them, and then its lifecycle rules. The rules
  * come last, because a half-copied history shows an old version as the current one.
  */
 import type { Semaphore } from '../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../base/errors.js';
 import { storedBlocks } from '../frontend/s3/access/bucket-rules.js';
 import { LIFECYCLE_SETTING } from '../namespace/api/lifecycle.js';
+import { ACCESS_SETTINGS } from '../namespace/api/access-settings.js';
+import { digestOf } from '../namespace/api/migration-marks.js';
 import type { Hasher } from '../frontend/s3/hashing/hasher.js';
 import { ObjectError, type Bucket, type ObjectStore, type Owner } from '../namespace/api/object-store.js';
 import type { ImportedVersions } from '../objects/imports/imported-versions.js';
+import type { Origins } from '../objects/imports/origins.js';
 import { checkBucketName } from '../objects/bucket-store.js';
 import type { PoolNamespace } from '../filesystem/pool-namespace.js';
 import { bucketNamed } from '../pool/lifecycle/bucket-names.js';
 import { LeftOut } from './download.js';
-import { compareHistories, digestOf, markerConflict } from './history.js';
+import { compareHistories } from './history.js';
 import { KeyCopier } from './key-copier.js';
 import { COUNT_AFTER_MS, KEY_VERSIONS_MAX, KEYS_AT_A_TIME } from './limits.js';
-import { pairedKeys, sourceKeys, type KeyPair, type SourceBucket } from './listings.js';
-import { recordOf, updateRecord } from './record.js';
-import { mayHaveAcls, protectionOf, QUOTA, SETTINGS, type Protection } from './settings.js';
+import { listsVersions, pairedKeys, sourceKeys, type KeyPair, type SourceBucket } from './listings.js';
+import { finishedMs, recordOf, updateRecord } from './record.js';
+import { isUnknownAnswer, mayHaveAcls, protectionOf, QUOTA, SETTINGS, type Protection } from './settings.js';
 import { Refusal, type Source } from './source.js';
 import type { Tally } from './tally.js';
+import { verifyCurrent } from './verification.js';
 
 export interface RunRequest {
   readonly bucket: string;
   readonly dryRun: boolean;
   readonly deletes: boolean;
+  readonly recopies: boolean;
   /** The source is that of the earlier runs, under another URL. */
   readonly hasNewAddress: boolean;
   /** The owner of the files. */
@@ -37,6 +42,7 @@ export interface RunRequest {
 export interface RunParts {
   readonly store: ObjectStore;
   readonly imports: ImportedVersions;
+  readonly origins: Origins;
   readonly quotas: Pick<PoolNamespace, 'quotasAround' | 'setQuota'>;
   readonly isEncrypted: boolean;
   readonly source: Source;
@@ -84,16 +90,18 @@ export class BucketRun {
     await this.#checkAddress();
     await source.identify();
     this.parts.tally.report.from_minio = source.isMinio;
+    if (!dryRun) await this.parts.origins.enable();
     if (dryRun || this.#bucket !== undefined) return;
     await store.buckets.create({ name, owner: '', creator, versioning: { state, objectLock } });
   }
 
   async run(hasher: Hasher, large: Semaphore): Promise<void> {
-    const { store, source, tally } = this.parts;
+    const { store, source, origins, tally } = this.parts;
     const { bucket: name, dryRun } = this.request;
     const { report } = tally;
     const protection = await protectionOf({ source, name });
-    const from = { source, name, isVersioned: protection.state !== undefined };
+    const from = { source, name, isVersioned: protection.state !== undefined && (await listsVersions({ source, name })) };
+    if (protection.state !== undefined && !from.isVersioned) this.#leaveOut('the older versions: the source does not list them as S3 does');
     const hadVersions = (this.#hasOwnObjects = await this.#hasVersions());
     await this.#protect(protection);
     if (!dryRun) await this.#settings(false);
@@ -101,6 +109,7 @@ export class BucketRun {
     // A source that has lost its disks, or is still starting, can look like this.
     let doubt: string | undefined = 'the source lists nothing at all in this bucket';
     const lostVersioning = !from.isVersioned && 'versioning' in this.#seen ? 'the bucket at the source has lost its versioning' : undefined;
+    const copiedMs = finishedMs(recordOf(bucket));
     const copier = new KeyCopier({
       ...this.request,
       ...this.parts,
@@ -110,6 +119,7 @@ export class BucketRun {
       bucket,
       hasObjectLock: protection.objectLock === true,
       mayHaveAcls: await mayHaveAcls(from),
+      unrecordedMs: bucket !== undefined && (await origins.recordedMs(bucket)) < copiedMs ? copiedMs : 0,
       doubt: () => doubt ?? lostVersioning,
     });
     // The listed metadata shows what has changed in versions that the pool has, and in a dry run which ones have a customer key.
@@ -124,9 +134,13 @@ export class BucketRun {
     await this.#copy(pairedKeys(batches(), store, bucket), copier).finally(stopCounting);
     this.#hasOwnObjects = copier.hasOwnObjects;
     [report.total_versions, report.total_bytes, report.state] = [report.done_versions, report.done_bytes, 'verifying'];
+    if (!dryRun && report.failures === 0) await origins.setRecorded(bucketNamed(store, name), report.started_at);
     await store.settled();
-    // A run that has changed nothing was itself a comparison.
-    if (!dryRun && report.copied_versions + report.removed_versions > 0) await this.#verify(from);
+    // A run that has changed nothing was itself a comparison of the histories.
+    if (!dryRun && from.isVersioned && report.copied_versions + report.removed_versions > 0) await this.#verifyHistories(from);
+    if (!dryRun) await verifyCurrent(from, store, bucketNamed(store, name), tally, copier);
+    [report.total_versions, report.total_bytes] = [report.done_versions, report.done_bytes];
+    await store.settled();
     if (JSON.stringify(await protectionOf(from)) !== JSON.stringify(protection))
       tally.problem({ key: null, version: null, reason: 'the versioning or Object Lock has changed during the run', failed: true });
     await this.#settings(true);
@@ -171,18 +185,15 @@ export class BucketRun {
       this.#leaveOut(`the storage class "${name}": the pool has none of this name, so the objects get its default`);
   }
 
-  async #verify(from: SourceBucket): Promise<void> {
+  async #verifyHistories(from: SourceBucket): Promise<void> {
     const { store, tally } = this.parts;
     for await (const { key, there, here } of pairedKeys(sourceKeys(from), store, bucketNamed(store, from.name))) {
-      const { newer, gaps } = compareHistories(
-        there,
-        here.map((listed) => ({ listed })),
-      );
-      const missing = newer[0] ?? gaps[0];
+      const own = here.map((listed) => ({ listed }));
+      const { newer, gaps, extra } = compareHistories(there, own);
+      // The order is left to the plain listing, which shows the current version.
+      const missing = gaps[0] ?? compareHistories(newer, extra).newer[0];
       if (missing !== undefined && !tally.hasProblem(key))
         tally.problem({ key, version: from.isVersioned ? missing.id : null, reason: 'the key has changed during the run', failed: true });
-      const reason = markerConflict(there, here.at(-1), newer);
-      if (reason !== undefined && !tally.hasProblem(key)) tally.problem({ key, version: null, reason, failed: false });
     }
   }
 
@@ -217,7 +228,7 @@ export class BucketRun {
     await updateRecord(store, this.request.bucket, { seen: this.#seen });
   }
 
-  async #protect({ state, objectLock, defaultRetention, hasExemptions }: Protection): Promise<void> {
+  async #protect({ state, objectLock, defaultRetention, hasExemptions, unknownLock }: Protection): Promise<void> {
     const { buckets } = this.parts.store;
     const report = (title: string) => (thrown: unknown) => {
       const error = asOperatingError(thrown);
@@ -233,6 +244,7 @@ export class BucketRun {
     const bucket = this.#bucket;
     if (objectLock && bucket !== undefined && !bucket.objectLock && !this.request.dryRun)
       await buckets.setVersioning(bucket, { state, objectLock });
+    if (unknownLock !== undefined) return this.#leaveOut(`Object Lock: ${unknownLock}`);
     await this.#follow('retention', text(defaultRetention), text(bucket?.defaultRetention), (now) =>
       buckets.setVersioning(now, { defaultRetention: defaultRetention ?? null }),
     ).catch(report('the default retention'));
@@ -259,7 +271,8 @@ export class BucketRun {
   /** @param isLast the keys are copied; only this round reports problems */
   async #settings(isLast: boolean): Promise<void> {
     const { store, source, tally, isEncrypted } = this.parts;
-    const { bucket: name, blocksPublic } = this.request;
+    const { bucket: name } = this.request;
+    let { blocksPublic } = this.request;
     const waitsForKeys = !isLast || tally.report.failures > 0;
     const leaveOut = (reason: string): void => (isLast ? this.#leaveOut(reason) : undefined);
     for (const { title, stored, read, harm } of SETTINGS) {
@@ -278,10 +291,13 @@ export class BucketRun {
         }
       } catch (thrown) {
         const error = asOperatingError(thrown);
-        const isLeftOut = error instanceof LeftOut || (error instanceof ObjectError && error.reason === 'MetadataTooLarge');
-        // A server that does not know a request may take it for a listing, or call it invalid.
-        if (stored === undefined && (error.code === 'EBADMSG' || (error instanceof Refusal && error.status === 400))) continue;
-        if (!(isLeftOut || error instanceof Refusal || error.code === 'EBADMSG')) throw error;
+        const isLeftOut =
+          error instanceof LeftOut || isUnknownAnswer(error) || (error instanceof ObjectError && error.reason === 'MetadataTooLarge');
+        if (!(isLeftOut || error instanceof Refusal)) throw error;
+        // The source may keep its own public policy from taking effect (I17).
+        blocksPublic ||= stored === ACCESS_SETTINGS.publicBlocks;
+        // A server that does not know a request may call it invalid.
+        if (stored === undefined && error instanceof Refusal && error.status === 400) continue;
         if (isLast) tally.problem({ key: null, version: null, reason: `${title}: ${error.message}`, failed: !isLeftOut });
       }
     }

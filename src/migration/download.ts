@@ -1,7 +1,7 @@
 /** Reads one version from the source into a draft, with its parts, and verifies the bytes against its ETag and its checksum. */
 import type { IncomingMessage } from 'node:http';
 import { freeChunk } from '../base/data/free-chunk.js';
-import { asOperatingError, crashOnBug, OperatingError, refuse } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../base/errors.js';
 import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm } from '../frontend/s3/api/exchange.js';
 import { PARTS_MAX } from '../frontend/s3/calls/limits.js';
 import { hexToBase64 } from '../frontend/s3/hashing/digest-set.js';
@@ -12,8 +12,9 @@ import { parseTimestamp } from '../frontend/s3/protocol/timestamp.js';
 import type { XmlElement } from '../frontend/s3/protocol/xml.js';
 import type { Checksum, Draft, ObjectLock, ObjectPart } from '../namespace/api/object-store.js';
 import { storedTags, type Mutable } from './history.js';
+import { MISSING_PARTS_MAX } from './limits.js';
 import { NULL_ID, textOf, type SourceBucket, type SourceVersion } from './listings.js';
-import { headerOf, Refusal, type Request } from './source.js';
+import { etagOf, headerOf, Refusal, type Request } from './source.js';
 
 /** No later run can carry the item either. */
 export class LeftOut extends OperatingError {
@@ -24,12 +25,24 @@ export class LeftOut extends OperatingError {
 
 export const customerKeyNeeded = (): LeftOut => new LeftOut('it is encrypted with a key that only its client has (SSE-C)');
 
+const archived = (): LeftOut => new LeftOut('it is archived at the source, and cannot be read until it is restored there');
+const changed = (): OperatingError => new OperatingError('ESTALE', 'it has changed at the source during the run');
+
+/** The source serves, but cannot send all of this version. */
+export class Incomplete extends OperatingError {
+  constructor(reason: string) {
+    super('EBADMSG', reason);
+  }
+}
+
 /** Explains why the source has refused a version. */
 export function explained(thrown: unknown): OperatingError {
   const error = asOperatingError(thrown);
   if (!(error instanceof Refusal)) return error;
   if (error.status === 400 && /encrypt|customer/i.test(error.message)) return customerKeyNeeded();
-  return [404, 412].includes(error.status) ? new OperatingError('ESTALE', 'it has changed at the source during the run') : error;
+  if (error.reason === 'InvalidObjectState') return archived();
+  if (error.status === 404) return new OperatingError('ESTALE', 'it has changed at the source during the run, or the source has lost it');
+  return error.status === 412 ? changed() : error;
 }
 
 export interface Downloaded extends Mutable {
@@ -75,6 +88,7 @@ const startOf = (response: IncomingMessage): number => Number(/^bytes (\d+)-/.ex
 export class Download {
   /** The bytes that the draft has. */
   #offset = 0;
+  #acceptsGzip = false;
 
   constructor(
     private readonly bucket: SourceBucket,
@@ -82,18 +96,36 @@ export class Download {
   ) {}
 
   #request(query: Request['query'] = {}, headers: Request['headers'] = {}): Request {
-    const { key, id, etag } = this.version;
-    // A client of the source can replace the null version at any time.
-    const pinned = id === NULL_ID && /^[\x21-\x7e]+$/.test(etag) ? `"${etag}"` : undefined;
+    const { key, id, etag, isLatest } = this.version;
+    // A client of the source can replace the null version at any time. SeaweedFS applies the condition to the current one.
+    const pinned = id === NULL_ID && isLatest && /^[\x21-\x7e]+$/.test(etag) ? `"${etag}"` : undefined;
     return {
       path: `/${this.bucket.name}/${key}`,
       query: { ...query, versionId: this.bucket.isVersioned ? id : undefined },
       headers: { 'if-match': pinned, ...headers },
+      acceptsGzip: this.#acceptsGzip && !('tagging' in query),
     };
   }
 
   head(): Promise<IncomingMessage> {
     return this.bucket.source.head(this.#request({}, { 'x-amz-checksum-mode': 'ENABLED' }));
+  }
+
+  /** Begins to read the content, because a HEAD request succeeds for a version that is archived or damaged. */
+  async checkReadable(): Promise<void> {
+    const { source } = this.bucket;
+    (await source.retrying(() => source.send(this.#request()))).destroy();
+  }
+
+  /** Google and R2 decompress a stored gzip unless the request accepts it. A proxy would compress any object if every request did. */
+  async #asStored(ask: () => Promise<IncomingMessage>): Promise<IncomingMessage> {
+    for (const acceptsGzip of [true, false]) {
+      const response = await ask();
+      if (lengthOf(response) === this.version.size) return response;
+      response.destroy();
+      this.#acceptsGzip = acceptsGzip;
+    }
+    return ask();
   }
 
   async #tags(): Promise<string> {
@@ -115,14 +147,21 @@ export class Download {
     return { tags: await this.#tags(), lock: lockOfHeaders((name) => response && headerOf(response, name)) };
   }
 
-  /** A source leaves the tags and the lock out of its headers if the keys may not read them. This fails in that case. */
-  async checkRights(mayHaveLock: boolean): Promise<void> {
+  /**
+   * A source leaves the tags and the lock out of its headers if the keys may not read them. This fails in that case, and returns false if
+   * the version cannot show it, because the keys may not read any of it.
+   */
+  async checkRights(mayHaveLock: boolean): Promise<boolean> {
     for (const part of mayHaveLock ? ['tagging', 'retention', 'legal-hold'] : ['tagging'])
-      await this.bucket.source.bytes(this.#request({ [part]: '' }, { 'if-match': undefined })).catch((thrown: unknown) => {
-        if (thrown instanceof Refusal && thrown.status === 403)
-          refuse('EACCES', `the keys may not read the ${part} of objects at the source`, thrown.hint);
+      try {
+        await this.bucket.source.bytes(this.#request({ [part]: '' }, { 'if-match': undefined }));
+      } catch (thrown) {
         crashOnBug(thrown);
-      });
+        if (!(thrown instanceof Refusal && thrown.status === 403)) continue;
+        if ((await this.head().catch(ignoreFailure)) === undefined) return false;
+        refuse('EACCES', `the keys may not read the ${part} of objects at the source`, thrown.hint);
+      }
+    return true;
   }
 
   /** @param advanced is told the length of each piece */
@@ -132,16 +171,21 @@ export class Download {
     const count = Number(/^[\da-f]{32}-(\d+)$/i.exec(etag)?.[1] ?? 0);
     const get = (query?: Request['query']): Promise<IncomingMessage> =>
       source.retrying(() => source.send(this.#request(query, { 'x-amz-checksum-mode': 'ENABLED' })));
-    const hasParts = count > 0 && count <= PARTS_MAX && (await this.#servesParts(count));
-    const described = hasParts ? await this.head() : await get();
+    const numbers = count > 0 && count <= PARTS_MAX ? await this.#partNumbers(count) : undefined;
+    const hasParts = numbers !== undefined;
+    const described = await this.#asStored(() => (hasParts ? this.head() : get()));
+    if (this.version.id === NULL_ID && !this.version.isLatest && ![etag, ''].includes(etagOf(described))) {
+      described.destroy();
+      throw changed();
+    }
     const checksum = checksumOf(described);
     const read: (ObjectPart & { readonly etag: string })[] = [];
-    for (let number = 1; number <= (hasParts ? count : 1); number++) {
+    for (const number of numbers ?? [1]) {
       // Some servers refuse the request for an empty last part.
       const response = !hasParts ? described : this.#offset < size ? await get({ partNumber: String(number) }) : undefined;
       read.push({ number, ...(await this.#read(response, hasParts, checksum?.algorithm, { draft, hasher, advanced })) });
     }
-    if (this.#offset !== size) refuse('EBADMSG', `the source has sent ${this.#offset} of its ${size} bytes`);
+    if (this.#offset !== size) throw new Incomplete(`the source has sent ${this.#offset} of its ${size} bytes`);
     const isComparable = checksum !== undefined && (hasParts || checksum.type === 'FULL_OBJECT');
     const joined =
       isComparable && hasParts
@@ -167,18 +211,27 @@ export class Download {
     };
   }
 
-  /** Returns false if the source does not know the parts, or if their numbers have gaps. */
-  async #servesParts(count: number): Promise<boolean> {
-    for (const number of [count, count - 1].filter((each) => each > 0)) {
+  /** Returns the numbers by which the source serves the parts, which can have gaps, or undefined unless they add up to the object. */
+  async #partNumbers(count: number): Promise<number[] | undefined> {
+    const numbers: number[] = [];
+    let offset = 0;
+    for (let number = 1; numbers.length < count && number <= Math.min(PARTS_MAX, count + MISSING_PARTS_MAX); number++) {
+      // Only the last part can be empty, and some servers refuse the request for it.
+      if (offset === this.version.size) return numbers.length === count - 1 ? [...numbers, number] : undefined;
       const response = await this.bucket.source.head(this.#request({ partNumber: String(number) })).catch((thrown: unknown) => {
-        if (!(thrown instanceof Refusal && [400, 416, 501].includes(thrown.status))) throw thrown;
+        if (!(thrown instanceof Refusal && [400, 404, 416, 501].includes(thrown.status))) throw thrown;
+        return thrown;
       });
-      if (response === undefined) continue;
-      // The parts that exist must reach the end of the object. Only an empty last part may be refused.
-      if (Number(headerOf(response, 'x-amz-mp-parts-count')) !== count) return false;
-      if (startOf(response) + lengthOf(response) === this.version.size) return true;
+      if (response instanceof Refusal) {
+        if (response.status === 404 || response.status === 416 || response.reason.startsWith('InvalidPart')) continue;
+        return undefined;
+      }
+      if (headerOf(response, 'x-amz-mp-parts-count') === undefined || !(lengthOf(response) > 0)) return undefined;
+      if (headerOf(response, 'content-range') !== undefined && startOf(response) !== offset) return undefined;
+      numbers.push(number);
+      offset += lengthOf(response);
     }
-    return false;
+    return numbers.length === count && offset === this.version.size ? numbers : undefined;
   }
 
   /** Reads one part, or all of an object without parts. If the connection breaks, it continues with a range. */
@@ -219,6 +272,11 @@ export class Download {
       await source.retrying(attempt, () => this.#offset > attemptOffset);
       const values = await stream.finish();
       return { size, etag: values.MD5 ?? '', checksum: algorithm === undefined ? '' : hexToBase64(values[algorithm]) };
+    } catch (thrown) {
+      // A server that finds an object damaged can only break off its answer. That must not end the run as a lost connection does.
+      if (asOperatingError(thrown).code !== 'ENOTCONN') throw thrown;
+      (await source.send({ ...this.#request(), method: 'HEAD' })).resume();
+      throw new Incomplete(`the source breaks off after ${this.#offset} of its ${this.version.size} bytes`);
     } finally {
       stream.close();
     }

@@ -1,40 +1,42 @@
 /**
- * Brings one key up to date: it appends the source's newer versions in their order, and updates tags and locks. It never replaces or
- * removes content that a client has written in this pool, and never puts an older version on top of it.
+ * Brings one key up to date: it appends the source's newer versions in their order, and updates tags and locks. It never replaces,
+ * covers or revives what a client has written or deleted in this pool.
  */
 import type { Semaphore } from '../base/async/semaphore.js';
 import { must } from '../base/assert.js';
-import { asOperatingError, refuse } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse } from '../base/errors.js';
 import type { Hasher } from '../frontend/s3/hashing/hasher.js';
 import { copiedDescription } from '../frontend/s3/operations/metadata.js';
 import { decodeTags, objectTags, TAGS } from '../frontend/s3/protocol/tags.js';
-import { parseQuery, percentEncode } from '../frontend/s3/protocol/request-uri.js';
-import { LockError, toMs } from '../namespace/api/locks.js';
+import { percentEncode } from '../frontend/s3/protocol/request-uri.js';
+import { originDigest, type OriginRow } from '../index/schema/origin-rows.js';
+import { LockError } from '../namespace/api/locks.js';
+import { MARK_ENTRY, markOf, markText, sourceIdOf } from '../namespace/api/migration-marks.js';
 import { ObjectError, type Bucket, type Metadata, type ObjectStore, type Owner } from '../namespace/api/object-store.js';
-import { versionIdText } from '../namespace/api/version-ids.js';
-import { isSameState, type Arrival, type ImportedVersions, type VersionState } from '../objects/imports/imported-versions.js';
-import { customerKeyNeeded, Download, explained, LeftOut, lockOfHeaders } from './download.js';
+import { ABSENT_VERSION, versionIdText } from '../namespace/api/version-ids.js';
+import type { Arrival, ImportedVersions, VersionState } from '../objects/imports/imported-versions.js';
+import type { Origins } from '../objects/imports/origins.js';
+import { conflictOf, HIDDEN, lostOf, unrecorded, withoutRestored, WRITTEN } from './conflicts.js';
+import { customerKeyNeeded, Download, explained, Incomplete, LeftOut, lockOfHeaders } from './download.js';
+import { compareHistories, digestsOf, isCopied, mutableOf, timeOf, type OwnVersion } from './history.js';
+import { KEY_VERSIONS_MAX, LARGE_BYTES_MIN, PAGE_ENTRIES } from './limits.js';
 import {
-  compareHistories,
-  digestsOf,
-  isCopied,
-  MARK_ENTRY,
-  markerConflict,
-  markOf,
-  markText,
-  mutableOf,
-  timeOf,
-  type OwnVersion,
-} from './history.js';
-import { KEY_VERSIONS_MAX, LARGE_BYTES_MIN } from './limits.js';
-import { etagAtSource, NULL_ID, sourceLists, type KeyPair, type SourceBucket, type SourceVersion } from './listings.js';
+  etagAtSource,
+  historyAtSource,
+  NULL_ID,
+  withCurrentLast,
+  type KeyPair,
+  type SourceBucket,
+  type SourceVersion,
+} from './listings.js';
 import { grantsToOthers } from './settings.js';
-import { Refusal } from './source.js';
+import { etagOf, headerOf, ifAbsent, Refusal } from './source.js';
 import type { Tally } from './tally.js';
 
 export interface KeyCopierOptions {
   readonly store: ObjectStore;
   readonly imports: ImportedVersions;
+  readonly origins: Origins;
   readonly hasher: Hasher;
   readonly large: Semaphore;
   readonly owner: Owner;
@@ -47,6 +49,10 @@ export interface KeyCopierOptions {
   readonly deletes: boolean;
   /** Returns a reason why they must stay nevertheless, if there is one. */
   readonly doubt: () => string | undefined;
+  /** Copies that were deleted in this pool are made again. */
+  readonly recopies: boolean;
+  /** The versions from before this time were copied, but may have no origin rows. */
+  readonly unrecordedMs: number;
   readonly mayHaveAcls: boolean;
   readonly tally: Tally;
 }
@@ -54,6 +60,8 @@ export interface KeyCopierOptions {
 /** These would fail every other key too. */
 const FATAL = new Set(['ENOSPC', 'EDQUOT', 'EROFS', 'ENOTCONN', 'ECANCELED']);
 
+const ARCHIVE_CLASSES = new Set(['GLACIER', 'DEEP_ARCHIVE']);
+const FILL_GAP = 'to add it later, delete all versions of the key here and give --recopy';
 const SUSPECT = 'it was copied as the source sends it, but those bytes do not match its own ETag or checksum';
 
 export class KeyCopier {
@@ -61,7 +69,7 @@ export class KeyCopier {
   hasOwnObjects = false;
   readonly #options: KeyCopierOptions;
   #readsAcls: boolean;
-  #rightsChecked: Promise<void> | undefined;
+  #rightsChecked = Promise.resolve(false);
 
   constructor(options: KeyCopierOptions) {
     this.#options = options;
@@ -73,34 +81,85 @@ export class KeyCopier {
   }
 
   async copy({ key, there, here }: KeyPair): Promise<void> {
-    const { store, from, hasObjectLock, tally } = this.#options;
+    const { store, origins, bucket, from, hasObjectLock } = this.#options;
     const sample = there.find(({ isMarker }) => !isMarker);
-    if (sample !== undefined) await (this.#rightsChecked ??= new Download(from, sample).checkRights(hasObjectLock));
-    const own: OwnVersion[] = [];
-    const isRead = await this.#attempt(key, null, async () => {
+    if (sample !== undefined)
+      await (this.#rightsChecked = this.#rightsChecked.then((isDone) => isDone || new Download(from, sample).checkRights(hasObjectLock)));
+    const read: OwnVersion[] = [];
+    await this.#attempt(key, null, async () => {
       for (const listed of here) {
         const info = listed.isMarker ? undefined : await store.head(this.#bucket, key, listed.version);
-        own.push({ listed, info, mark: info && markOf(info) });
+        read.push({ listed, info, mark: info && markOf(info) });
       }
+      const rows = bucket === undefined ? [] : await origins.of(bucket, key);
+      await this.#follow(key, await withCurrentLast(from, there), withoutRestored(read, rows), rows);
     });
-    this.hasOwnObjects ||= own.length < here.length || own.some((each) => !each.listed.isMarker && !isCopied(each));
-    if (!isRead) return;
-    const { matched, newer, gaps, extra } = compareHistories(there, own);
+    this.hasOwnObjects ||= read.length < here.length || read.some((each) => !each.listed.isMarker && !isCopied(each));
+  }
+
+  /** Copies a key of the plain listing that the listing of versions has skipped. */
+  async copySkipped(current: SourceVersion): Promise<void> {
+    const { store, from } = this.#options;
+    const { key } = current;
+    await this.#attempt(key, null, async () => {
+      const there = await historyAtSource(from, key);
+      const here = (await store.versions.of(this.#bucket, key, KEY_VERSIONS_MAX)).reverse();
+      if (there.length >= PAGE_ENTRIES)
+        refuse('EBADMSG', 'the source has skipped it in the listing of the bucket, and its history is longer than a page');
+      if (there.length > 0) return this.copy({ key, there, here });
+      const response = await from.source.head({ path: `/${from.name}/${key}` }).catch(ifAbsent);
+      if (response === undefined || etagOf(response) !== current.etag) return;
+      const id = headerOf(response, 'x-amz-version-id') || NULL_ID;
+      await this.copy({ key, there: [{ ...current, id }], here });
+      if (id !== NULL_ID) throw new LeftOut('its older versions: the source does not list them');
+    });
+  }
+
+  async #follow(key: string, there: readonly SourceVersion[], own: readonly OwnVersion[], recorded: readonly OriginRow[]): Promise<void> {
+    const { origins, dryRun, recopies, tally } = this.#options;
+    const comparison = compareHistories(there, own);
+    const { matched, newer, gaps, extra } = comparison;
+    const added = [...(recorded.length === 0 ? await this.#presumed(newer, extra) : []), ...unrecorded(recorded, own, comparison)];
+    const rows = [...new Map([...recorded, ...added].map((row) => [row.origin, row])).values()];
+    const lost = own.length < KEY_VERSIONS_MAX ? lostOf(rows, own) : [];
+    if (!dryRun) await origins.add(this.#bucket, key, added);
+    if (!dryRun && recopies) await origins.forget(this.#bucket, key, lost);
     for (const [version, mine] of matched)
       if (mine.mark !== undefined) await this.#attempt(key, version.id, () => this.#update(version, mine));
     for (const version of gaps) await this.#attempt(key, version.id, () => this.#explainGap(version));
     for (const version of [...matched.map(([each]) => each), ...gaps]) tally.passed(version);
-    const replaced = await this.#append(key, newer, own);
-    const current = there.at(-1);
-    const conflict = markerConflict(there, here.at(-1), newer);
-    if (current !== undefined && conflict !== undefined) this.#leaveOut(current, conflict);
-    if (this.#readsAcls && current?.isMarker === false && !tally.hasFailed(key))
+    const appended = await this.#append(there, newer, own, conflictOf(newer, own, recopies ? [] : lost));
+    const [current, top] = [there.at(-1), own.at(-1)];
+    if (current !== undefined && newer.length > 0 && appended.at(-1) !== current) tally.explain(key);
+    else if (current?.isMarker === false && newer.length === 0 && top !== undefined && !isCopied(top) && extra.includes(top)) {
+      this.#leaveOut(current, top.listed.isMarker ? HIDDEN : WRITTEN);
+      tally.explain(key);
+    }
+    if (this.#readsAcls && current?.isMarker === false && !tally.isExplained(key))
       await this.#attempt(key, current.id, () => this.#checkAcl(current));
+    const replaced = appended.some(({ id }) => id === NULL_ID);
     const stale = extra.filter((each) => isCopied(each) && !(replaced && each.listed.version === 0));
-    if (Math.max(there.length, here.length) >= KEY_VERSIONS_MAX)
+    if (Math.max(there.length, own.length) >= KEY_VERSIONS_MAX)
       return tally.problem({ key, version: null, reason: `only its newest ${KEY_VERSIONS_MAX} versions are copied`, failed: false });
     // A key that has failed keeps what it has, because that may be its only content.
-    if (stale.length > 0 && !tally.hasFailed(key)) await this.#attempt(key, null, () => this.#remove(key, stale, there.length > 0));
+    if (stale.length > 0 && !tally.hasFailed(key)) await this.#remove(key, stale, there, appended.length === 0 ? top : undefined);
+  }
+
+  /** Returns origin rows for the versions that a run must have copied without any, and that are gone. */
+  async #presumed(newer: readonly SourceVersion[], extra: readonly OwnVersion[]): Promise<OriginRow[]> {
+    const rows: OriginRow[] = [];
+    for (const version of extra.length === 0 ? newer : []) {
+      const { id, modifiedMs, isMarker } = version;
+      // Some listings have only whole seconds.
+      const isOld = modifiedMs + (modifiedMs % 1000 === 0 ? 1000 : 0) < this.#options.unrecordedMs;
+      if (isOld && (isMarker || (await this.#isReadable(version))))
+        rows.push({ origin: originDigest(id), version: ABSENT_VERSION, modifiedMs });
+    }
+    return rows;
+  }
+
+  async #isReadable(version: SourceVersion): Promise<boolean> {
+    return (await new Download(this.#options.from, version).checkReadable().then(() => true, ignoreFailure)) === true;
   }
 
   /** @throws LeftOut if the object has an ACL that matters */
@@ -138,43 +197,66 @@ export class KeyCopier {
   }
 
   async #explainGap(version: SourceVersion): Promise<void> {
-    if (!version.isMarker) await new Download(this.#options.from, version).head();
-    throw new LeftOut('this pool has newer versions of the key without it; it may have been deleted here');
+    try {
+      if (!version.isMarker) await new Download(this.#options.from, version).checkReadable();
+    } catch (thrown) {
+      throw thrown instanceof Refusal ? new LeftOut(explained(thrown).message) : thrown;
+    }
+    throw new LeftOut(`this pool has newer versions of the key without it; it was deleted here or could not be read; ${FILL_GAP}`);
   }
 
-  /** Returns true if the null version was replaced. */
-  async #append(key: string, newer: readonly SourceVersion[], own: readonly OwnVersion[]): Promise<boolean> {
+  /**
+   * An older version that the source cannot send must not hold back the later ones. Its place in the history is then gone, so another
+   * version has to show that the source serves.
+   */
+  async #skipUnreadable(thrown: unknown, version: SourceVersion, there: readonly SourceVersion[]): Promise<never> {
+    const error = explained(thrown);
+    const isUnreadable =
+      thrown instanceof Incomplete || (thrown instanceof Refusal && thrown.status !== 429 && thrown.reason !== 'SlowDown');
+    const other = there.findLast((each) => !each.isMarker && each !== version);
+    if (error instanceof LeftOut || !isUnreadable || version === there.at(-1) || other === undefined) throw error;
+    throw (await this.#isReadable(other)) ? new LeftOut(`it cannot be read: ${error.message}; ${FILL_GAP}`) : error;
+  }
+
+  /** Returns the versions that were added. */
+  async #append(
+    there: readonly SourceVersion[],
+    newer: readonly SourceVersion[],
+    own: readonly OwnVersion[],
+    conflict: string | undefined,
+  ): Promise<SourceVersion[]> {
     const { tally, deletes, doubt } = this.#options;
-    const [top, ownNull] = [own.at(-1), own.find(({ listed }) => listed.version === 0)];
-    const written = own.findLast((each) => !each.listed.isMarker && !isCopied(each));
-    let latest: VersionState | undefined = top?.listed;
-    let [isReplaced, goesOn] = [false, true];
+    const nullVersion = own.find(({ listed }) => listed.version === 0)?.listed;
+    const appended: SourceVersion[] = [];
+    let latest: VersionState | undefined = own.at(-1)?.listed;
+    let goesOn = true;
     for (const version of newer) {
-      const isNull = version.id === NULL_ID;
+      const { key, id } = version;
+      const isNull = id === NULL_ID;
       const append = async (): Promise<void> => {
-        const hides = written !== undefined && toMs(written.listed.modified) >= version.modifiedMs;
-        if (hides || (isNull && ownNull !== undefined && !ownNull.listed.isMarker && !isCopied(ownNull)))
-          throw new LeftOut('a client has written this key in this pool, and its content stays');
-        const removes = isNull && version.isMarker && ownNull?.listed.isMarker === false;
+        if (conflict !== undefined) throw new LeftOut(conflict);
+        const removes = isNull && version.isMarker && nullVersion?.isMarker === false;
         if (removes && (!deletes || doubt() !== undefined))
           throw new LeftOut('this delete marker would remove the copied null version, which only --delete may do');
-        latest = await this.#add(version, { key, modified: timeOf(version.modifiedMs), isNull, latest, nullVersion: ownNull?.listed });
-        isReplaced ||= isNull;
+        const arrival = { key, id, modified: timeOf(version.modifiedMs), isNull, latest, nullVersion };
+        latest = await this.#add(version, arrival).catch((thrown: unknown) => this.#skipUnreadable(thrown, version, there));
+        appended.push(version);
         if (removes) tally.report.removed_versions++;
         tally.report.copied_versions++;
         tally.report.copied_bytes += version.size;
       };
       // After a failure the later versions wait too, so that the next run can keep the order.
-      goesOn &&= await this.#attempt(key, version.id, append);
+      goesOn &&= await this.#attempt(key, id, append);
       tally.passed(version);
     }
-    return isReplaced;
+    return appended;
   }
 
   async #add(version: SourceVersion, arrival: Arrival): Promise<VersionState | undefined> {
-    const { imports, large, dryRun } = this.#options;
+    const { imports, large, from, dryRun } = this.#options;
     if (version.listed?.headers.has('x-amz-server-side-encryption-customer-algorithm') === true) throw customerKeyNeeded();
     if (!version.isMarker && !/^[\x21-\x7e]{1,128}$/.test(version.etag)) throw new LeftOut('the source lists no usable ETag for it');
+    if (dryRun && !version.isMarker && ARCHIVE_CLASSES.has(version.storageClass)) await new Download(from, version).checkReadable();
     if (dryRun) return undefined;
     if (version.isMarker) return imports.addMarker(this.#bucket, arrival);
     // If the source itself has damaged bytes, they are still the only copy. A second read tells that from damage on the way.
@@ -257,28 +339,36 @@ export class KeyCopier {
     const etag = await etagAtSource(from, key);
     const id = copied.findLast(({ mark }) => mark !== undefined)?.mark?.id;
     const hasOlder = async (): Promise<boolean> =>
-      from.isVersioned && id !== undefined && (await etagAtSource(from, key, parseQuery(`id=${id}`).get('id'))) !== undefined;
+      from.isVersioned && id !== undefined && (await etagAtSource(from, key, sourceIdOf(id))) !== undefined;
     if (etag === undefined && !(await hasOlder())) return false;
-    if (etag !== copied.at(-1)?.info?.etag)
+    if (etag !== copied.at(-1)?.info?.etag) {
+      this.#options.tally.explain(key);
       throw new LeftOut('it has changed at the source, which no longer lists it; copy it by its name');
+    }
     return true;
   }
 
-  /** @param isListed the source has listed the key */
-  async #remove(key: string, stale: readonly OwnVersion[], isListed: boolean): Promise<void> {
-    const { store, from, deletes, doubt, dryRun, tally } = this.#options;
-    if (!isListed && ((await sourceLists(from, key)) || (await this.#isHidden(key, stale)))) return;
-    for (const { listed, mark } of stale)
-      await this.#attempt(key, mark?.id ?? versionIdText(listed.version), async () => {
+  /** @param top the key's newest version in this pool, unless this run has added one */
+  async #remove(key: string, stale: readonly OwnVersion[], there: readonly SourceVersion[], top: OwnVersion | undefined): Promise<void> {
+    const { imports, origins, from, deletes, doubt, dryRun, tally } = this.#options;
+    if (there.length === 0 && ((await historyAtSource(from, key)).length > 0 || (await this.#isHidden(key, stale)))) return;
+    const rows = new Map((await origins.of(this.#bucket, key)).map(({ version, origin }) => [version, origin]));
+    const kept = new Set(stale);
+    for (const each of stale) {
+      const { listed, mark } = each;
+      const id = mark && sourceIdOf(mark.id);
+      await this.#attempt(key, id ?? versionIdText(listed.version), async () => {
+        const isUnlisted = from.isVersioned && id !== undefined && !there.some((version) => version.id === id);
+        if (isUnlisted && deletes && (await etagAtSource(from, key, id)) === each.info?.etag)
+          throw new LeftOut('it stays here despite --delete, because the source still serves it');
         if (!deletes) throw new LeftOut('it was deleted at the source, and stays here unless --delete is given');
         const reason = doubt();
         if (reason !== undefined) throw new LeftOut(`it stays here despite --delete, because ${reason}`);
-        const precondition = (now: VersionState | undefined): void => {
-          if (!isSameState(now && { ...now, version: listed.version }, listed.isMarker ? undefined : listed))
-            throw new ObjectError('ObjectChanged', 'a client has changed the key in this pool meanwhile');
-        };
-        if (!dryRun) await store.delete(this.#bucket, key, { version: listed.version, precondition });
+        if (!dryRun) await imports.remove(this.#bucket, listed, rows.get(listed.version));
+        kept.delete(each);
         tally.report.removed_versions++;
       });
+    }
+    if (top !== undefined && stale.includes(top) && kept.size > 0) tally.explain(key);
   }
 }

@@ -10,6 +10,8 @@ export const LARGE_BYTES_MIN = MiB;
 export const LARGE_AT_A_TIME = 6;
 /** The entries of one page of a listing, which is the most that S3 gives. */
 export const PAGE_ENTRIES = 1000;
+/** The listing that verifies a bucket has pages of another length, so a fault at the end of a page does not repeat. */
+export const SECOND_PAGE_ENTRIES = 997;
 /** A page of this length fits the limits of the XML parser, even with the longest keys. */
 export const SHORT_PAGE_ENTRIES = 200;
 /** The histories of the keys in progress are in memory, with about 2 KB for each version. Of a longer one, the newest part is copied. */
@@ -18,6 +20,12 @@ export const KEY_VERSIONS_MAX = 15_000;
 export const COUNT_AFTER_MS = 5000;
 /** The problems that a daemon keeps for all buckets together. Further ones are only counted. */
 export const PROBLEMS_MAX = 20_000;
+/** The keys that a run remembers as different for a listed reason. Further ones are only counted. */
+export const EXPLAINED_KEYS_MAX = 200_000;
+/** The search for an object's parts ends after this many numbers that it lacks. The object is then read in one piece. */
+export const MISSING_PARTS_MAX = 100;
+/** A request may be sent to another endpoint, and learn only there for which region it must be signed. */
+export const REDIRECTS_MAX = 3;
 /** A source's own words are cut to this length. */
 export const REASON_CHARACTERS_MAX = 400;
 /** The runs that a daemon keeps, which is one for each bucket of a large server. */

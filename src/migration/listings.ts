@@ -8,8 +8,9 @@ import { parseQuery } from '../frontend/s3/protocol/request-uri.js';
 import { parseTimestamp } from '../frontend/s3/protocol/timestamp.js';
 import type { XmlElement } from '../frontend/s3/protocol/xml.js';
 import type { Bucket, ListedVersion, ObjectStore, VersionListing } from '../namespace/api/object-store.js';
+import { parseVersionId } from '../namespace/api/version-ids.js';
 import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX, SHORT_PAGE_ENTRIES } from './limits.js';
-import { headerOf, ifAbsent, type Request, type Source } from './source.js';
+import { etagOf, headerOf, ifAbsent, Refusal, type Request, type Source } from './source.js';
 
 export const NULL_ID = 'null';
 
@@ -98,6 +99,7 @@ function interleaved(entries: SourceVersion[]): SourceVersion[] {
 
 interface Page {
   readonly entries: readonly SourceVersion[];
+  readonly prefixes: readonly string[];
   readonly next: Request['query'];
 }
 
@@ -120,18 +122,100 @@ async function readPage({ source, name, isVersioned }: SourceBucket, query: Requ
   const listed = page.children.filter((child) => ['Contents', 'Version', 'DeleteMarker'].includes(child.name));
   const entries = interleaved(listed.map((entry) => entryOf(entry, decode)));
   const hasMore = flagOf(page, 'IsTruncated') ?? Boolean(textOf(page, isVersioned ? 'NextKeyMarker' : 'NextContinuationToken'));
-  if (!hasMore) return { entries, next: undefined };
+  const prefixes = page.all('CommonPrefixes').map((each) => decode(textOf(each, 'Prefix') ?? ''));
+  if (!hasMore) return { entries, prefixes, next: undefined };
+  // Ceph encodes the keys but not the marker, which then reads exactly like the last key.
+  const marker = textOf(page, 'NextKeyMarker') ?? '';
   const next = isVersioned
-    ? { 'key-marker': decode(textOf(page, 'NextKeyMarker') ?? ''), 'version-id-marker': textOf(page, 'NextVersionIdMarker') || undefined }
+    ? {
+        'key-marker': marker === entries.at(-1)?.key ? marker : decode(marker),
+        'version-id-marker': textOf(page, 'NextVersionIdMarker') || undefined,
+      }
     : { 'continuation-token': textOf(page, 'NextContinuationToken') ?? '' };
   if (Object.entries(next).every(([field, value]) => (value ?? '') === (query?.[field] ?? ''))) invalid('does not advance');
-  return { entries, next };
+  return { entries, prefixes, next };
+}
+
+/** Returns false for a server that has versioning, but cannot list versions as S3 does. */
+export async function listsVersions({ source, name }: Omit<SourceBucket, 'isVersioned'>): Promise<boolean> {
+  return (await source.setting({ path: `/${name}`, query: { versions: '', 'max-keys': '1' } })) !== undefined;
+}
+
+/**
+ * Orders a key's entries, given from the oldest as listed. The one that the source calls the latest is last, and times order the others.
+ * Another pool lists them exactly, while its files can have any time.
+ */
+function ordered({ isSeaweedfs }: Source, entries: SourceVersion[]): SourceVersion[] {
+  const isPool = entries.every(({ id }) => parseVersionId(id) !== undefined);
+  // SeaweedFS lists whole seconds, and the null version anywhere among its equals. It is usually from before the versioning.
+  const timeOf = ({ id, modifiedMs }: SourceVersion): number => modifiedMs - Number(isSeaweedfs && id === NULL_ID);
+  return entries.sort((a, b) => Number(a.isLatest) - Number(b.isLatest) || (isPool ? 0 : timeOf(a) - timeOf(b)));
+}
+
+/**
+ * Asks the source which version it serves, if its listing leaves a doubt, and puts that one last.
+ * @throws OperatingError ESTALE if the history lacks it
+ */
+export async function withCurrentLast({ source, name }: SourceBucket, there: readonly SourceVersion[]): Promise<readonly SourceVersion[]> {
+  const last = there.at(-1);
+  if (last === undefined || there.every((each) => each.isLatest === (each === last) && each.modifiedMs <= last.modifiedMs)) return there;
+  const response = await source.head({ path: `/${name}/${last.key}` }).catch((thrown: unknown) => {
+    if (!(thrown instanceof Refusal)) throw thrown;
+    return thrown;
+  });
+  if (response instanceof Refusal && response.status !== 404 && last.isLatest) return there;
+  if (response instanceof Refusal && response.status !== 404) throw response;
+  const current =
+    response instanceof Refusal
+      ? there.findLast(({ isMarker }) => isMarker)
+      : (there.find(({ id }) => id === headerOf(response, 'x-amz-version-id')) ?? there.findLast(({ etag }) => etag === etagOf(response)));
+  if (current === undefined) return refuse('ESTALE', 'the source has not listed its current version');
+  return [
+    ...ordered(
+      source,
+      there.filter((each) => each !== current).map((each) => ({ ...each, isLatest: false })),
+    ),
+    current,
+  ];
+}
+
+/** Lists one key alone. A history that is longer than a page is cut. */
+export async function historyAtSource(bucket: SourceBucket, key: string): Promise<SourceVersion[]> {
+  const { entries } = await readPage(bucket, { prefix: key, delimiter: '/', 'max-keys': String(PAGE_ENTRIES) });
+  return ordered(bucket.source, entries.filter((entry) => entry.key === key).reverse());
+}
+
+const BEFORE_SLASH = Array.from({ length: '/'.charCodeAt(0) - 1 }, (_, at) => String.fromCharCode(at + 1));
+
+/**
+ * SeaweedFS fills a page of versions in the order of its directories, where `a/1` precedes `a-1`, and that precedes `a`. It then sorts the
+ * page and continues after the last key. This lists the keys that a page from `start` to `end` can have skipped.
+ */
+async function* skippedKeys(bucket: SourceBucket, prefix: string, start: string, end: string): AsyncGenerator<KeyPair[], void, undefined> {
+  for (let at = Math.max(1, prefix.length); at < end.length; at++) {
+    const key = end.slice(0, at);
+    if (end.charAt(at) > '/' || start.startsWith(`${key}/`)) continue;
+    const there = compare(key, start) >= 0 ? await historyAtSource(bucket, key) : [];
+    if (there.length > 0 && there.length < PAGE_ENTRIES) yield [{ key, there, here: [] }];
+    if (end[at] !== '/') continue;
+    const { entries, prefixes, next } = await readPage(bucket, { prefix: key, delimiter: '/', 'max-keys': String(PAGE_ENTRIES) });
+    const seen = new Set([...entries.map((entry) => entry.key), ...prefixes].map((name) => name[at]));
+    for (const character of BEFORE_SLASH.filter((each) => next !== undefined || seen.has(each)))
+      for await (const batch of sourceKeys(bucket, { prefix: key + character }))
+        yield batch.filter((pair) => pair.key.startsWith(key + character) && compare(pair.key, start) >= 0);
+  }
 }
 
 /** Yields the histories of the source's keys, in sorted batches. It reads one page ahead. */
 export async function* sourceKeys(bucket: SourceBucket, options: Request['query'] = {}): AsyncGenerator<KeyPair[], void, undefined> {
   const fixed = { 'max-keys': String(PAGE_ENTRIES), ...options };
   const histories = new Map<string, Map<string, SourceVersion>>();
+  const take = (isWanted: (key: string) => boolean): KeyPair[] =>
+    [...histories].flatMap(([key, history]) =>
+      isWanted(key) && histories.delete(key) ? { key, there: ordered(bucket.source, [...history.values()].reverse()), here: [] } : [],
+    );
+  const sorted = (batch: KeyPair[]): KeyPair[] => batch.sort((a, b) => compare(a.key, b.key));
+  let start = '';
   for (let reading: Promise<Page> | undefined = readPage(bucket, fixed); reading !== undefined;) {
     const { entries, next }: Page = await reading;
     reading = next && readPage(bucket, { ...fixed, ...next });
@@ -144,18 +228,15 @@ export async function* sourceKeys(bucket: SourceBucket, options: Request['query'
     }
     if (next !== undefined && entries.length === 0) continue;
     const unfinished = next && entries.at(-1)?.key;
-    const batch = [...histories].flatMap(([key, history]) =>
-      key === unfinished ? [] : { key, there: [...history.values()].reverse(), here: [] },
-    );
-    for (const { key } of batch) histories.delete(key);
-    yield batch.sort((a, b) => compare(a.key, b.key));
+    if (unfinished !== undefined && bucket.isVersioned && bucket.source.isSeaweedfs) {
+      for await (const skipped of skippedKeys(bucket, options.prefix ?? '', start, unfinished)) {
+        for (const { key } of skipped) histories.delete(key);
+        yield sorted([...take((key) => compare(key, skipped[0]?.key ?? '') < 0), ...skipped]);
+      }
+      start = unfinished;
+    }
+    yield sorted(take((key) => key !== unfinished));
   }
-}
-
-/** Lists one key that the listing of the bucket has lacked, which may have been out of order. */
-export async function sourceLists(bucket: SourceBucket, key: string): Promise<boolean> {
-  const { entries } = await readPage(bucket, { prefix: key, delimiter: '/', 'max-keys': String(SHORT_PAGE_ENTRIES) });
-  return entries.some((entry) => entry.key === key);
 }
 
 /**
@@ -164,7 +245,7 @@ export async function sourceLists(bucket: SourceBucket, key: string): Promise<bo
  */
 export async function etagAtSource({ source, name, isVersioned }: SourceBucket, key: string, id?: string): Promise<string | undefined> {
   const response = await source.head({ path: `/${name}/${key}`, query: { versionId: isVersioned ? id : undefined } }).catch(ifAbsent);
-  return response && (headerOf(response, 'etag') ?? '').replaceAll('"', '');
+  return response && etagOf(response);
 }
 
 async function* ownKeys(store: ObjectStore, bucket: Bucket | undefined, after: string): AsyncGenerator<KeyPair, void, undefined> {

@@ -13,7 +13,7 @@ import type { Pool } from '../pool/pool.js';
 import type { SourceAccess } from './access.js';
 import type { BucketRun, RunRequest } from './bucket-run.js';
 import { BUCKETS_AT_A_TIME, FIRST_RETRY_PAUSES_MS, LARGE_AT_A_TIME, PROBLEMS_MAX, RETRY_PAUSES_MS, RUNS_MAX } from './limits.js';
-import { recordOf, updateRecord } from './record.js';
+import { finishedMs, recordOf, updateRecord } from './record.js';
 import { isRunning } from './progress.js';
 import type { Migration, Problem } from './reports.js';
 import { Tally } from './tally.js';
@@ -27,7 +27,7 @@ export interface MigrationOptions {
 
 interface Run {
   readonly tally: Tally;
-  readonly deletes: boolean;
+  readonly request: RunRequest;
   readonly abort: AbortController;
   /** It never rejects. */
   ended: Promise<unknown>;
@@ -99,7 +99,7 @@ export class MigrationService {
   /** Creates the bucket and queues its run. If the same run is in progress, it returns that one. */
   async begin(access: SourceAccess, request: RunRequest): Promise<Migration> {
     const { pool, clock, random } = this.#options;
-    const { bucket, dryRun, deletes } = request;
+    const { bucket, dryRun } = request;
     if (this.#isStopped) refuse('EBUSY', 'the daemon is stopping or restarting', 'Try again in a moment.');
     if (!dryRun) pool.namespace.objects.checkWritable();
     if (pool.namespace.metadataStore.splitBuckets.all().some(({ name }) => name === bucket))
@@ -107,13 +107,14 @@ export class MigrationService {
     const last = this.#runs.get(bucket);
     if (last !== undefined && isRunning(last.tally.report) && !last.abort.signal.aborted) {
       const { report } = last.tally;
-      if (report.from === access.from && report.dry_run === dryRun && last.deletes === deletes) return { ...report };
+      if (report.from === access.from && (['dryRun', 'deletes', 'recopies'] as const).every((name) => last.request[name] === request[name]))
+        return { ...report };
       refuse('EBUSY', `the bucket "${bucket}" is being migrated with other options`, 'Wait for that run, or end it with --cancel.');
     }
     if (last === undefined && this.#runs.size >= RUNS_MAX) refuse('E2BIG', `a daemon migrates at most ${RUNS_MAX} buckets`);
     const names = { id: Buffer.from(random.bytes(8)).toString('hex'), bucket, from: access.from, from_minio: false, dry_run: dryRun };
     const tally = new Tally({ ...names, ...NOTHING_DONE, state: 'waiting', started_at: toMs(clock.now()) }, this.#room);
-    const run: Run = { tally, deletes, abort: new AbortController(), ended: Promise.resolve() };
+    const run: Run = { tally, request, abort: new AbortController(), ended: Promise.resolve() };
     this.#runs.set(bucket, run);
     // A run that was cancelled may still be ending.
     const prepared = (last?.tally.report.state === 'waiting' ? run : (last ?? run)).ended.then(() => this.#prepare(access, request, run));
@@ -136,16 +137,18 @@ export class MigrationService {
   async #prepare(access: SourceAccess, request: RunRequest, { tally, abort }: Run): Promise<BucketRun> {
     const { pool, clock } = this.#options;
     const { objects: store, activity } = pool.namespace;
-    const [{ Source }, { BucketRun }, { ImportedVersions }] = await Promise.all([
+    const [{ Source }, { BucketRun }, { ImportedVersions }, { Origins }] = await Promise.all([
       import('./source.js'),
       import('./bucket-run.js'),
       import('../objects/imports/imported-versions.js'),
+      import('../objects/imports/origins.js'),
     ]);
     const source = await Source.open(access, clock, abort.signal);
     const imports = new ImportedVersions(store, activity);
     const work = new BucketRun(request, {
       store,
       imports,
+      origins: new Origins(pool.namespace.metadataStore.index, store.changes, activity),
       source,
       tally,
       quotas: pool.namespace,
@@ -154,11 +157,13 @@ export class MigrationService {
     source.pausesMs = FIRST_RETRY_PAUSES_MS;
     await work.prepare();
     source.pausesMs = RETRY_PAUSES_MS;
-    if (!request.dryRun) await updateRecord(store, request.bucket, { last: tally.report });
+    const finished = finishedMs(recordOf(store.buckets.get(request.bucket)));
+    if (!request.dryRun) await updateRecord(store, request.bucket, { last: tally.report, finished });
     return work;
   }
 
-  async #perform(work: BucketRun, { tally: { report }, abort }: Run): Promise<void> {
+  async #perform(work: BucketRun, { tally, abort }: Run): Promise<void> {
+    const { report } = tally;
     const { pool, clock, log } = this.#options;
     const hasher = new (await import('../frontend/s3/hashing/hasher.js')).Hasher(clock);
     let end: Pick<Migration, 'state' | 'error'>;
@@ -174,6 +179,7 @@ export class MigrationService {
         : { state: 'failed', error: message };
     }
     hasher.close();
+    tally.forgetExplained();
     const last = { ...report, ...end, ended_at: toMs(clock.now()) };
     const save = async (): Promise<void> => updateRecord(pool.namespace.objects, report.bucket, { last });
     if (!report.dry_run && this.#runs.get(report.bucket)?.abort === abort) await save().catch(ignoreFailure);

@@ -1,6 +1,6 @@
 /** Reads the settings of a bucket at the source, and converts each to the form in which this pool stores it. */
 import * as v from 'valibot';
-import { asOperatingError, ignoreFailure, refuse } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import { PUBLIC_BLOCKS } from '../frontend/s3/access/bucket-rules.js';
 import { LIFECYCLE_SETTING } from '../namespace/api/lifecycle.js';
 import { storedCors } from '../frontend/s3/cors/configuration.js';
@@ -18,7 +18,7 @@ import { ACCESS_SETTINGS, WEBSITE_SETTING } from '../namespace/api/access-settin
 import type { DefaultRetention } from '../namespace/api/object-store.js';
 import { LeftOut } from './download.js';
 import { textOf } from './listings.js';
-import { ifAbsent, Refusal, type Source } from './source.js';
+import { Refusal, type Source } from './source.js';
 
 export interface SettingsContext {
   readonly source: Source;
@@ -36,12 +36,21 @@ export interface Protection {
   readonly defaultRetention: DefaultRetention | undefined;
   /** MinIO can exempt prefixes from versioning. */
   readonly hasExemptions: boolean;
+  /** Why the Object Lock or its default retention is unknown, if it is. */
+  readonly unknownLock: string | undefined;
 }
 
 type At = Pick<SettingsContext, 'source' | 'name'>;
 
-function documentOf({ source, name }: At, query: string, root: string, alias?: string): Promise<XmlElement | undefined> {
-  return source.xml({ path: `/${name}`, query: { [query]: '' } }, root, alias).catch(ifAbsent);
+async function documentOf({ source, name }: At, query: string, root: string, alias?: string): Promise<XmlElement | undefined> {
+  const body = await source.setting({ path: `/${name}`, query: { [query]: '' } });
+  return body && source.parse(body, root, alias);
+}
+
+/** Returns true for an answer that cannot be understood, and that another run would get again. */
+export function isUnknownAnswer(error: OperatingError): boolean {
+  if (!(error instanceof Refusal)) return error.code === 'EBADMSG' || error.code === 'E2BIG';
+  return error.status < 500 && ![401, 403, 404, 408, 429].includes(error.status) && !/Token|Timeout/.test(error.reason);
 }
 
 /** Runs a conversion. No later run could carry what it refuses. */
@@ -56,13 +65,19 @@ function converted<T>(convert: () => T): T {
 export async function protectionOf(at: At): Promise<Protection> {
   const versioning = await documentOf(at, 'versioning', 'VersioningConfiguration');
   const state = (['enabled', 'suspended'] as const).find((each) => each === textOf(versioning, 'Status')?.toLowerCase());
-  const lock = state && (await documentOf(at, 'object-lock', 'ObjectLockConfiguration'));
+  let unknownLock: string | undefined;
+  const noteUnknown = (thrown: unknown): undefined => {
+    if (!isUnknownAnswer(asOperatingError(thrown))) throw thrown;
+    unknownLock = "the source's answer cannot be understood";
+  };
+  const lock = state && (await documentOf(at, 'object-lock', 'ObjectLockConfiguration').catch(noteUnknown));
   const rule = lock?.all('Rule')[0]?.all('DefaultRetention')[0];
   const [days, years] = [Number(textOf(rule, 'Days') ?? 0), Number(textOf(rule, 'Years') ?? 0)];
-  if (!(days >= 0 && years >= 0)) refuse('EBADMSG', 'the default retention at the source cannot be read');
+  if (!(days >= 0 && years >= 0)) unknownLock = 'the default retention at the source cannot be read';
   const mode = textOf(rule, 'Mode') === 'COMPLIANCE' ? 'compliance' : 'governance';
   return {
     state,
+    unknownLock,
     objectLock: textOf(lock, 'ObjectLockEnabled') === 'Enabled' || undefined,
     defaultRetention: days > 0 || years > 0 ? { mode, count: days || years, unit: days > 0 ? 'days' : 'years' } : undefined,
     hasExemptions: versioning?.all('ExcludedPrefixes')[0] !== undefined || textOf(versioning, 'ExcludeFolders') === 'true',
@@ -77,11 +92,11 @@ export async function mayHaveAcls(at: At): Promise<boolean> {
 }
 
 async function policy({ source, name, blocksPublicPolicy }: SettingsContext): Promise<string | undefined> {
-  const given = (await source.bytes({ path: `/${name}`, query: { policy: '' } }).catch(ifAbsent))?.toString();
+  const given = (await source.setting({ path: `/${name}`, query: { policy: '' } }))?.toString();
   if (!given) return undefined;
   const text = converted(() => (source.isMinio ? asMinioPolicy(given) : given));
   const parsed = converted(() => parsePolicy(text, { kind: 'bucket', bucket: name }));
-  if (blocksPublicPolicy && isPublic(parsed)) throw new LeftOut('it is public, and Block Public Access forbids that');
+  if (blocksPublicPolicy && isPublic(parsed)) throw new LeftOut('it is public, and Block Public Access forbids that or is unknown');
   return text;
 }
 
@@ -122,9 +137,9 @@ async function encryption(context: SettingsContext): Promise<string | undefined>
   return 'AES256';
 }
 
-function fromDocument(query: string, root: string, convert: (document: XmlElement) => string | undefined): Setting['read'] {
+function fromDocument(query: string, root: string, convert: (document: XmlElement) => string | undefined, alias?: string): Setting['read'] {
   return async (context) => {
-    const document = await documentOf(context, query, root);
+    const document = await documentOf(context, query, root, alias);
     return document && converted(() => convert(document));
   };
 }
@@ -140,8 +155,9 @@ function reported(query: string, root: string, isUsed: (document: XmlElement) =>
 const has = (name: RegExp) => (document: XmlElement) => document.children.some((child) => name.test(child.name));
 
 export function grantsToOthers(document: XmlElement): boolean {
-  const owner = textOf(document.all('Owner')[0], 'ID') ?? '';
   const grantees = document.all('AccessControlList')[0]?.children.map((grant) => grant.all('Grantee')[0]) ?? [];
+  // Garage names no owner, and only the key that asks.
+  const owner = textOf(document.all('Owner')[0] ?? grantees[0], 'ID') ?? '';
   return grantees.some((grantee) => (textOf(grantee, 'URI') ?? textOf(grantee, 'EmailAddress') ?? textOf(grantee, 'ID') ?? '') !== owner);
 }
 
@@ -181,6 +197,8 @@ export const SETTINGS: readonly Setting[] = [
       'publicAccessBlock',
       'PublicAccessBlockConfiguration',
       (document) => PUBLIC_BLOCKS.filter((name) => textOf(document, name)?.toLowerCase() === 'true').join(',') || undefined,
+      // This is Ceph's name.
+      'BlockPublicAccessBlockConfiguration',
     ),
   },
   {

@@ -13,13 +13,16 @@ import { XML_BYTES_MAX } from '../frontend/s3/protocol/limits.js';
 import { readXml, type XmlElement } from '../frontend/s3/protocol/xml.js';
 import { renewedKeys, type SourceAccess } from './access.js';
 import { checkCopied, createClient } from './agent.js';
-import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
+import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, REDIRECTS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
+import { redirected } from './redirects.js';
 
 export interface Request {
   readonly method?: 'HEAD';
   readonly path: string;
   readonly query?: Readonly<Record<string, string | undefined>>;
   readonly headers?: Readonly<Record<string, string | undefined>>;
+  /** Sends Accept-Encoding, unsigned, because Google changes that header before it checks the signature. */
+  readonly acceptsGzip?: boolean;
 }
 
 /** The source has answered with an error. */
@@ -50,24 +53,27 @@ export function headerOf({ headers }: Pick<IncomingMessage, 'headers'>, name: st
   return Array.isArray(value) ? value.join(',') : value;
 }
 
+export const etagOf = (response: IncomingMessage): string => (headerOf(response, 'etag') ?? '').replace(/^W\/|"/g, '');
+
 export class Source {
   /** It is known after `identify`. */
   isMinio = false;
+  isSeaweedfs = false;
   pausesMs: readonly number[] = RETRY_PAUSES_MS;
-  readonly #url: URL;
-  readonly #http: HttpClient;
+  #url: URL;
+  /** By origin. Requests to an earlier endpoint may still be in progress. */
+  readonly #clients = new Map<string, HttpClient>();
   #region: string;
 
   private constructor(
-    access: SourceAccess,
+    private readonly access: SourceAccess,
     private readonly keys: () => Promise<StoreCredentials>,
     readonly clock: Clock,
     readonly signal: AbortSignal,
   ) {
     this.#url = new URL(access.from);
     this.#region = access.region ?? 'us-east-1';
-    this.#http = createClient(this.#url, access.ca);
-    signal.addEventListener('abort', () => this.#http.close(), { once: true });
+    signal.addEventListener('abort', () => this.#clients.forEach((client) => client.close()), { once: true });
   }
 
   /** @param signal ends all requests and closes the connections, so the caller must abort it in any case */
@@ -100,18 +106,29 @@ export class Source {
   }
 
   /** Makes one attempt. The caller must read the body with `pieces`, or destroy it. @throws Refusal; OperatingError ENOTCONN */
-  async send(request: Request, mayChangeRegion = true): Promise<IncomingMessage> {
-    const signedFor = this.#region;
+  async send(request: Request, redirects = 0): Promise<IncomingMessage> {
+    const [sentTo, signedFor] = [this.#url, this.#region];
     const response = await this.#exchange(request);
     const { statusCode: status = 0 } = response;
     this.isMinio ||= /^minio/i.test(headerOf(response, 'server') ?? '');
+    this.isSeaweedfs ||= /^seaweedfs/i.test(headerOf(response, 'server') ?? '');
     if (status >= 200 && status < 300) return response;
     const document = await readXml(await this.#body(response), 'Error', this.clock).catch(ignoreFailure);
     const field = (name: string): string | undefined => document?.all(name)[0]?.text;
-    const region = field('Region') ?? headerOf(response, 'x-amz-bucket-region') ?? signedFor;
-    if (status === 400 && mayChangeRegion && region !== signedFor && /^[\w-]{1,63}$/.test(region)) {
-      this.#region = region;
-      return this.send(request, false);
+    const region = [field('Region'), headerOf(response, 'x-amz-bucket-region')].find((each) => /^[\w-]{1,63}$/.test(each ?? ''));
+    if (([301, 302, 307, 308].includes(status) || (status === 400 && region !== undefined)) && redirects < REDIRECTS_MAX) {
+      const host = field('Endpoint') ?? /^https?:\/\/([^/?#]+)/i.exec(headerOf(response, 'location') ?? '')?.[1];
+      const url = redirected(new URL(this.access.from), { bucket: request.path.split('/')[1] ?? '', region, host }, sentTo);
+      if (url === undefined || (!this.#clients.has(url.origin) && this.#clients.size > REDIRECTS_MAX))
+        throw new Refusal(
+          status,
+          field('Code') ?? 'Redirect',
+          `the bucket is at ${host ?? ''}; if you trust that server, give it as --from`,
+        );
+      if (url.origin !== sentTo.origin || (region ?? signedFor) !== signedFor) {
+        [this.#url, this.#region] = [url, region ?? signedFor];
+        return this.send(request, redirects + 1);
+      }
     }
     // Only the answer to a GET gives the reason.
     const { method, ...asGet } = request;
@@ -119,7 +136,7 @@ export class Source {
     throw new Refusal(status, field('Code') ?? '', field('Message') ?? '');
   }
 
-  async #exchange({ method, path, query = {}, headers = {} }: Request): Promise<IncomingMessage> {
+  async #exchange({ method, path, query = {}, headers = {}, acceptsGzip }: Request): Promise<IncomingMessage> {
     const { accessKeyId: id, secretAccessKey: secret, sessionToken } = await this.keys();
     this.signal.throwIfAborted();
     const defined = (fields: NonNullable<Request['query']>): Map<string, string> =>
@@ -130,8 +147,11 @@ export class Source {
       defined({ ...headers, host: this.#url.host, 'x-amz-security-token': sessionToken }),
       { key: { id, secret }, region: this.#region, startSeconds: this.clock.now().seconds },
     );
-    const options = { method, path: signed.url, headers: Object.fromEntries(signed.headers), maxHeaderSize: HEADER_BYTES_MAX };
-    return this.#http.send({ ...options, silenceMs: SILENCE_MS }).catch((thrown: unknown) => {
+    const sent = { ...Object.fromEntries(signed.headers), ...(acceptsGzip === true && { 'accept-encoding': 'gzip' }) };
+    const options = { method, path: signed.url, headers: sent, maxHeaderSize: HEADER_BYTES_MAX };
+    const client = this.#clients.get(this.#url.origin) ?? createClient(this.#url, this.access.ca);
+    this.#clients.set(this.#url.origin, client);
+    return client.send({ ...options, silenceMs: SILENCE_MS }).catch((thrown: unknown) => {
       throw this.#unreachable(asOperatingError(thrown));
     });
   }
@@ -169,9 +189,19 @@ export class Source {
     return this.retrying(async () => this.#body(await this.send(request)));
   }
 
+  /** Returns undefined if the source has no such setting. One that does not know the request may send nothing, or list the bucket. */
+  async setting(request: Request): Promise<Buffer | undefined> {
+    const body = await this.bytes(request).catch(ifAbsent);
+    return /^\s*(?:<\?[^>]*>\s*)?(?:$|<ListBucketResult\b)/.test(body?.toString() ?? '') ? undefined : body;
+  }
+
+  async xml(request: Request, root: string): Promise<XmlElement> {
+    return this.parse(await this.bytes(request), root);
+  }
+
   /** @throws OperatingError EBADMSG unless the answer is a document with this root */
-  async xml(request: Request, root: string, alias?: string): Promise<XmlElement> {
-    return readXml(await this.bytes(request), root, this.clock, alias).catch((thrown: unknown) => {
+  parse(body: Buffer, root: string, alias?: string): Promise<XmlElement> {
+    return readXml(body, root, this.clock, alias).catch((thrown: unknown) => {
       const { message } = asOperatingError(thrown);
       return refuse(
         'EBADMSG',

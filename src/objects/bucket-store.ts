@@ -9,6 +9,7 @@ import { decodeDirent } from '../index/schema/dirent-row.js';
 import { ROOT_INO } from '../index/schema/inode-row.js';
 import { uploadRange } from '../index/schema/object-rows.js';
 import { direntRange } from '../index/schema/tables.js';
+import { bucketOriginRange } from '../index/schema/origin-rows.js';
 import { parseReplicationKey, replicationRange } from '../index/schema/outbox-rows.js';
 import { bucketVersionRange } from '../index/schema/version-rows.js';
 import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
@@ -275,6 +276,9 @@ export class BucketStore implements Buckets {
       const copied = change.reports === undefined ? [] : await change.scan(replicationRange(bucket.directory, CHANGE_STEP_ROWS));
       for (const { key } of copied) change.reports?.removed.push({ bucket, ...parseReplicationKey(key) });
       if (copied.length === CHANGE_STEP_ROWS) return false;
+      const origins = await change.scan(bucketOriginRange(bucket.directory, CHANGE_STEP_ROWS));
+      for (const { key } of origins) change.delete(key);
+      if (origins.length === CHANGE_STEP_ROWS) return false;
       this.removeIn(change, bucket);
       if (bucket.madeDirectory && !keepFiles) await this.#removeDirectory(change, bucket, now);
       return true;

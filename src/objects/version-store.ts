@@ -25,6 +25,7 @@ import { collect, inBytes, keyRange, type Listed, listedRange, within } from './
 import { readMetadata } from './metadata.js';
 import type { MountVersions } from './mount-versions.js';
 import type { ObjectChanges } from './object-changes.js';
+import { findBySourceId } from './source-ids.js';
 import { checkObjectLock } from './versioning-rules.js';
 
 /** The version rows that one scan reads to find keys. A listing skips the remaining rows of the last key. */
@@ -205,6 +206,11 @@ export class VersionStore implements api.Versions {
     });
     await mountVersions.settled(row?.version ?? 0);
     return row && markerOf(row);
+  }
+
+  async bySourceId(bucket: api.Bucket, key: string, id: string): Promise<api.VersionId | undefined> {
+    const find = (): Promise<api.VersionId | undefined> => findBySourceId(this.#options, bucket.directory, key, id);
+    return readSteadily(this.#options, keyRange(bucket, key), () => this.#options.changes.listing(bucket, spanOfKey(keyBytes(key)), find));
   }
 
   async restore(bucket: api.Bucket, text: string, version: api.VersionId): Promise<api.ObjectSummary | undefined> {

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
 import { systemClock } from '../../src/base/async/clock.js';
 import { sourceKeys } from '../../src/migration/listings.js';
+import { redirected } from '../../src/migration/redirects.js';
 import { Source } from '../../src/migration/source.js';
 
 function entry(kind: 'Version' | 'DeleteMarker', key: string, id: string, second: number, isLatest = false): string {
@@ -63,4 +64,19 @@ t.test('a listing that is endless or malformed fails', async (t) => {
   await t.rejects(listed(t, ['<html></html>']), /no valid ListVersionsResult/);
   await t.rejects(listed(t, [page(['<Version><Key>a</Key></Version>'])]), /without a key, a time or a size/);
   await t.rejects(listed(t, [page([], 'a').replace('true', 'maybe')]), /neither true nor false/);
+});
+
+t.test('the latest version is last and times order the others, whatever the order of the listing', async (t) => {
+  const entries = [entry('Version', 'a', 'old', 1), entry('Version', 'a', 'new', 3), entry('Version', 'a', 'null', 3, true)];
+  t.strictSame(await listed(t, [page(entries)]), ['a: old new null']);
+});
+
+t.test('a redirect is followed only within the domain of the source', async (t) => {
+  const to = (from: string, host: string) => redirected(new URL(from), { bucket: 'b', region: 'eu-west-1', host })?.origin;
+  t.equal(to('https://s3.amazonaws.com', 'b.s3.amazonaws.com'), 'https://s3.eu-west-1.amazonaws.com');
+  t.equal(to('https://s3.store.example', 'b.s3.eu.store.example'), 'https://s3.eu.store.example');
+  t.equal(to('http://127.0.0.1:1', '127.0.0.1:2'), 'http://127.0.0.1:2');
+  for (const host of ['other.example', 'nostore.example', 'a.store.example@other.example'])
+    t.equal(to('https://s3.store.example', host), undefined);
+  t.equal(to('https://store.example', 'other.example'), undefined);
 });

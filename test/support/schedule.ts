@@ -44,6 +44,7 @@ const NEEDS = {
   service: /\/container\.js'|systemd-analyze/,
   backup: /^test\/long\/(backups|targets)\/|\/sshd\.js'|'minio'|\brestic\b/,
   clients: /^test\/long\/targets\/|[sS]3Program\((?!'minio')/,
+  servers: /^test\/long\/servers\//,
   shells: /'zsh'|\bzsh:/,
   postgres: /\bpostgresql\b/,
   samba: /\bsmbclient\b/,

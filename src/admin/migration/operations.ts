@@ -62,15 +62,16 @@ export const migrationOperations = [
       bucket: text,
       dryRun: v.optional(flag, false),
       delete: about('Removes the copied versions that the source no longer has.', v.optional(flag, false)),
+      recopy: about('Copies the keys again whose copies were deleted in this pool.', v.optional(flag)),
       newAddress: about('The source is that of the earlier runs, under another URL.', v.optional(flag, false)),
     },
     answer: migrationSchema,
     route: { bucket: ({ bucket }) => bucket, creates: true },
-    audit: { fields: ['from', 'bucket', 'dryRun', 'delete', 'newAddress'] },
-    run: ({ migrations, server }, { bucket, dryRun, delete: deletes, newAddress: hasNewAddress, ...access }) =>
+    audit: { fields: ['from', 'bucket', 'dryRun', 'delete', 'recopy', 'newAddress'] },
+    run: ({ migrations, server }, { bucket, dryRun, delete: deletes, recopy: recopies = false, newAddress: hasNewAddress, ...access }) =>
       migrations.begin(
         { ...access, from: normaliseSource(access.from) },
-        { bucket, dryRun, deletes, hasNewAddress, owner: defaultOwner(), blocksPublic: server?.block_public_access === true },
+        { bucket, dryRun, deletes, recopies, hasNewAddress, owner: defaultOwner(), blocksPublic: server?.block_public_access === true },
       ),
   }),
   operation({

@@ -101,7 +101,8 @@ async function list(store: ObjectStore, bucket: Bucket, { key, below, after }: P
 
 async function existingVersion(store: ObjectStore, bucket: Bucket, { key, id }: { key: string; id: string }): Promise<VersionId> {
   // People leave out the leading zeros.
-  const version = parseVersionId(id === 'null' ? id : id.toLowerCase().padStart(16, '0'));
+  const version =
+    parseVersionId(id === 'null' ? id : id.toLowerCase().padStart(16, '0')) ?? (await store.versions.bySourceId(bucket, key, id));
   if (version !== undefined && ((await store.head(bucket, key, version)) ?? (await store.versions.marker(bucket, key, version))))
     return version;
   throw new OperatingError('ENOENT', `"${key}" has no version "${id}"`, { hint: '"ostraka versions FILE" lists the versions.' });

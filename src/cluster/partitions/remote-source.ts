@@ -64,6 +64,7 @@ class SourceServer {
 export interface SourceMethods {
   head(name: Name): Promise<ObjectInfo | undefined>;
   marker(name: Name): ReturnType<SourceStore['versions']['marker']>;
+  bySourceId(name: Name & { readonly id: string }): Promise<number | undefined>;
   open(name: Name): ReturnType<SourceServer['open']>;
   parts(name: Opened): ReturnType<ObjectReader['parts']>;
   read(range: Opened & { readonly start: number; readonly end: number }): Promise<Buffer>;
@@ -74,6 +75,7 @@ export function sourceMethods(store: ObjectStore): SourceMethods {
   return {
     head: ({ bucket, key, version }) => store.head(bucket, key, version),
     marker: ({ bucket, key, version }) => store.versions.marker(bucket, key, version),
+    bySourceId: ({ bucket, key, id }) => store.versions.bySourceId(bucket, key, id),
     open: (name) => server.open(name),
     parts: (name) => server.with(name, (reader) => reader.parts()),
     read: (range) => server.with(range, (reader) => readRange(reader, range.start, range.end)),
@@ -105,7 +107,10 @@ async function* readRanges(source: SourceMethods, name: Opened, start: number, e
 export function remoteSource(source: SourceMethods, copies: Semaphore): SourceStore {
   return {
     head: (bucket, key, version) => source.head(nameOf(bucket, key, version)),
-    versions: { marker: (bucket, key, version) => source.marker(nameOf(bucket, key, version)) },
+    versions: {
+      marker: (bucket, key, version) => source.marker(nameOf(bucket, key, version)),
+      bySourceId: (bucket, key, id) => source.bySourceId({ ...nameOf(bucket, key, undefined), id }),
+    },
     async open(bucket, key, version) {
       const opened = await source.open(nameOf(bucket, key, version));
       if (opened === undefined) return undefined;

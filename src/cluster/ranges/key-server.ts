@@ -35,6 +35,7 @@ export function keyCalls(context: RangeContext): KeyCalls {
     };
   return {
     head: own((bucket, name) => source.head({ ...name, bucket })),
+    bySourceId: own((bucket, name) => source.bySourceId({ ...name, bucket })),
     marker: own((bucket, name) => source.marker({ ...name, bucket })),
     open: own((bucket, name) => source.open({ ...name, bucket })),
     parts: own((bucket, name) => source.parts({ ...name, bucket })),

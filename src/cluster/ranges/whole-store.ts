@@ -36,6 +36,7 @@ function sourceOf({ call }: RangeContext, router: KeyRouter): SourceStore {
     {
       head: (name) => ask(name, (to) => call(to, 'head', name)),
       marker: (name) => ask(name, (to) => call(to, 'marker', name)),
+      bySourceId: (name) => ask(name, (to) => call(to, 'bySourceId', name)),
       open: (name) => ask(name, (to) => call(to, 'open', name)),
       parts: (name) => ask(name, (to) => call(to, 'parts', name)),
       read: (range) => ask(range, (to) => call(to, 'read', range)),
@@ -65,6 +66,13 @@ function wholeVersions({ parts, call }: RangeContext, router: KeyRouter, source:
         key,
         () => own.marker(bucket, key, version),
         () => source.versions.marker(bucket, key, version),
+      ),
+    bySourceId: (bucket, key, id) =>
+      router.at(
+        bucket,
+        key,
+        () => own.bySourceId(bucket, key, id),
+        () => source.versions.bySourceId(bucket, key, id),
       ),
     restore: (bucket, key, version) =>
       router.at(

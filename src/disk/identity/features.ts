@@ -27,6 +27,7 @@ export const OPTIONAL_FEATURES = [
   'incremental-checkpoints',
   'loans',
   'event-metadata',
+  'origins',
 ] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 

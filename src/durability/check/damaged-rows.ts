@@ -95,6 +95,7 @@ const RULES: Partial<Record<TableName, Rule>> = {
   queued: EVENTS_LOST,
   eventWalk: EVENTS_LOST,
   replication: 'the version loses its replication status; "ostraka target resync" copies it again',
+  origin: 'a migrated version cannot be found by its id at the source until "ostraka migrate" runs again',
   unannounced: (key) =>
     attempt(() => parseNumberKey(key)) === undefined ? dropped(key, 'the row is removed, and the event of a file is lost') : fromKey(key),
   savedRange: 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data',

@@ -13,6 +13,7 @@ const tag = (letter: string): number => letter.charCodeAt(0);
 export const TABLES = {
   chunkHash: tag('#'),
   examined: tag('='),
+  origin: tag('<'),
   provider: tag('5'),
   trustPolicy: tag('6'),
   borrowed: tag('7'),

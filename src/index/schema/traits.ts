@@ -14,6 +14,7 @@ import { decodeClass, decodeClassWalk, decodeConversion, decodeDiskGroup } from 
 import { decodeCopies } from './dedup-rows.js';
 import { parseLockedEntryKey } from './lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from './object-rows.js';
+import { decodeOrigin } from './origin-rows.js';
 import { decodeEvent, decodeEventWalk, decodeReplication, decodeTarget, parseQueuedKey } from './outbox-rows.js';
 import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from './quota-row.js';
 import { decodeReceived, decodeMirror } from './mirror-rows.js';
@@ -115,6 +116,7 @@ const TRAITS = {
   upload: { ...LOCAL, guard: 'mirrors', moved: 'key', byInode: true, decode: decodeUpload },
   part: { ...LOCAL, moved: 'record', byInode: true, decode: decodePart },
   replication: { ...LOCAL, moved: 'key', byInode: false, decode: decodeReplication },
+  origin: { ...LOCAL, byInode: true, decode: decodeOrigin },
   order: { ...LOCAL, saved: 'always', byInode: true, derived: true, decode: pair(parseOrderKey, decodeOrder) },
   versionLink: { ...LOCAL, saved: 'full', byInode: true, derived: true, decode: decodeVersionLink },
   storageClass: { ...LOCAL, saved: 'full', byInode: false, decode: decodeClass },

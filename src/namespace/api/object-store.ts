@@ -265,15 +265,14 @@ export interface Versions {
   of(bucket: Bucket, key: string, limit: number, after?: VersionId): Promise<ListedVersion[]>;
   /** Returns the given version, or by default the latest, if it is a delete marker. It explains why `head` or `open` found nothing. */
   marker(bucket: Bucket, key: string, version?: VersionId): Promise<DeleteMarker | undefined>;
+  /** Returns the version that a migration has made of the one with this id at its source. It may have been deleted since. */
+  bySourceId(bucket: Bucket, key: string, id: string): Promise<VersionId | undefined>;
   /**
    * Makes a copy of a version the key's current one. It shares the blobs, and has the version's mode, owner, times and extended attributes,
    * but not its lock. The result is undefined if there is no such version, or if it is a delete marker.
    */
   restore(bucket: Bucket, key: string, version: VersionId): Promise<ObjectSummary | undefined>;
-  /**
-   * Changes the lock of a version, by default the current one. Returns false if there is no such version, or if it is a delete marker.
-   * @throws ObjectError NoObjectLock; LockError
-   */
+  /** Changes a version's lock, by default the current one's. Returns false if it has no content. @throws ObjectError, LockError */
   lock(
     bucket: Bucket,
     key: string,

@@ -330,6 +330,7 @@ export class PartitionFront implements RestOfCluster {
     const source: SourceMethods = {
       head: (wanted) => caller.call(partition, 'head', wanted),
       marker: (wanted) => caller.call(partition, 'marker', wanted),
+      bySourceId: (wanted) => caller.call(partition, 'bySourceId', wanted),
       open: (wanted) => caller.call(partition, 'open', wanted),
       parts: (wanted) => caller.call(partition, 'parts', wanted),
       read: (wanted) => caller.call(partition, 'read', wanted),
@@ -346,6 +347,7 @@ export class PartitionFront implements RestOfCluster {
       ...source,
       head: (name) => this.#confirmed(source.head(name)),
       marker: (name) => this.#confirmed(source.marker(name)),
+      bySourceId: (name) => this.#confirmed(source.bySourceId(name)),
       open: (name) => this.#confirmed(source.open(name)),
       accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
       partitions: () => this.#confirmed(Promise.resolve(this.#options.peers.view.partitions)),

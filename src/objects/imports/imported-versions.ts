@@ -7,12 +7,15 @@
  */
 import type { Time } from '../../base/async/clock.js';
 import { encodeObjectParts, objectPartsKey } from '../../index/schema/object-rows.js';
+import { encodeOrigin, originDigest, originKey } from '../../index/schema/origin-rows.js';
 import type { Activity } from '../../namespace/api/activity.js';
+import { toMs } from '../../namespace/api/locks.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import {
   ObjectError,
   type Bucket,
   type Draft,
+  type ListedVersion,
   type ObjectPart,
   type PutOptions,
   type VersionId,
@@ -34,6 +37,8 @@ export interface VersionState {
 export interface Arrival {
   readonly key: string;
   readonly modified: Time;
+  /** Its id at the source. */
+  readonly id: string;
   /** It becomes the null version, and replaces the one that the key has. */
   readonly isNull: boolean;
   /** The newest version of the key, as the caller has seen it. */
@@ -44,7 +49,7 @@ export interface Arrival {
 
 export type ImportedContent = Omit<PutOptions, 'precondition' | 'encryption'> & { readonly parts: readonly ObjectPart[] };
 
-export function isSameState(a: VersionState | undefined, b: VersionState | undefined): boolean {
+function isSameState(a: VersionState | undefined, b: VersionState | undefined): boolean {
   const [first, second] = [a, b].map(
     (each) => each && `${each.version} ${each.modified.seconds} ${each.modified.nanoseconds} ${each.etag}`,
   );
@@ -66,7 +71,7 @@ async function checkUnchanged({ change, bucket, key }: KeyChange, arrival: Arriv
 
 export class ImportedVersions {
   constructor(
-    private readonly objects: Pick<PoolObjects, 'changes' | 'keyTree'>,
+    private readonly objects: Pick<PoolObjects, 'changes' | 'keyTree' | 'keyMover'>,
     private readonly activity: Pick<Activity, 'during'>,
   ) {}
 
@@ -95,7 +100,25 @@ export class ImportedVersions {
     });
   }
 
-  async #commit<T>(given: Bucket, arrival: Arrival, body: (at: KeyChange) => Promise<T>): Promise<T> {
+  /**
+   * Removes a copy with its origin row, so that it does not count as deleted by a client.
+   * @throws ObjectError ObjectChanged; LockError
+   */
+  async remove(bucket: Bucket, listed: ListedVersion, origin: string | undefined): Promise<void> {
+    const { changes, keyTree, keyMover } = this.objects;
+    const [key, { version }] = [keyBytes(listed.key), listed];
+    const precondition = (now: VersionState | undefined): void => {
+      if (!isSameState(now && { ...now, version }, listed.isMarker ? undefined : listed))
+        throw new ObjectError('ObjectChanged', 'a client has changed the key in this pool meanwhile');
+    };
+    await changes.run(async (change, now) => {
+      await keyTree.delete({ change, now, bucket: changes.checkKey(bucket, key, change), key }, { version, precondition });
+      if (origin !== undefined) change.delete(originKey(bucket.directory, listed.key, origin));
+    });
+    await keyMover.afterDeletion(bucket);
+  }
+
+  async #commit(given: Bucket, arrival: Arrival, body: (at: KeyChange) => Promise<VersionState>): Promise<VersionState> {
     const { changes } = this.objects;
     const key = keyBytes(arrival.key);
     return this.activity.during(() =>
@@ -106,7 +129,10 @@ export class ImportedVersions {
         else if (!arrival.isNull) throw new ObjectError('InvalidBucketState', 'a version with an id needs a bucket with versioning');
         const at = { change, now: arrival.modified, bucket, key, isImported: true };
         await checkUnchanged(at, arrival);
-        return body(at);
+        const state = await body(at);
+        const row = encodeOrigin({ version: arrival.isNull ? 0 : state.version, modifiedMs: toMs(arrival.modified) });
+        change.put(originKey(bucket.directory, arrival.key, originDigest(arrival.id)), row);
+        return state;
       }),
     );
   }

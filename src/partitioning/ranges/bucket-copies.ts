@@ -4,9 +4,11 @@ import { gapsOf, intersection, overlaps, rangesOf, type Layout } from '../../bas
 import { isErrno, refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
+import type { Range } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeLayoutRow, encodeBucket, encodeLayoutRow, layoutKey, movedLinkRange } from '../../index/schema/bucket-rows.js';
 import { changedInode, ROOT_INO } from '../../index/schema/inode-row.js';
+import { bucketOriginRange } from '../../index/schema/origin-rows.js';
 import { restoredEpoch } from '../../index/schema/pool-rows.js';
 import { ACCESS_SETTINGS, aclIdOf } from '../../namespace/api/access-settings.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
@@ -181,15 +183,20 @@ export class BucketCopies {
   }
 
   /** Follows the end of a move. */
-  async forgetLinks(bucket: Bucket): Promise<void> {
+  forgetLinks(bucket: Bucket): Promise<void> {
+    return this.#deleteRows(movedLinkRange(bucket.directory, CHANGE_STEP_ROWS));
+  }
+
+  async #deleteRows(range: Range): Promise<void> {
     const { metadataStore, clock } = this.parts;
-    for await (const rows of pages(metadataStore.index, movedLinkRange(bucket.directory, CHANGE_STEP_ROWS), clock))
+    for await (const rows of pages(metadataStore.index, range, clock))
       await metadataStore.cleanUp((change) => rows.forEach(({ key }) => change.delete(key)));
   }
 
   /** Removes a bucket without keys. Its directory stays if a mount has left files in `.s3-keys` that are no keys. */
   async remove(bucket: Bucket): Promise<void> {
     const { parts } = this;
+    await this.#deleteRows(bucketOriginRange(bucket.directory, CHANGE_STEP_ROWS));
     await moveStep(parts, async (change) => {
       parts.objects.buckets.removeIn(change, bucket);
       await removeEntry(parts, change, bucket.directory, [ESCAPED_KEYS_DIRECTORY]);

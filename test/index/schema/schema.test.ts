@@ -19,6 +19,7 @@ import * as buckets from '../../../src/index/schema/bucket-rows.js';
 import { lockedEntryKey } from '../../../src/index/schema/lock-rows.js';
 import * as versions from '../../../src/index/schema/version-rows.js';
 import * as objects from '../../../src/index/schema/object-rows.js';
+import { encodeOrigin, originDigest, originKey } from '../../../src/index/schema/origin-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
 import { encodeOwnerQuota, ownerQuotaKey, decodeQuota, encodeQuota, type QuotaRow } from '../../../src/index/schema/quota-row.js';
 import * as work from '../../../src/index/schema/work-rows.js';
@@ -179,6 +180,7 @@ const rows: Record<string, [Buffer, Buffer]> = {
   lent: [blob.lentKey(17, 1), work.encodeNumber(0)],
   inodeWithWriter: [keys.inodeKey(300), encodeInode({ ...locked, writer: 'ann' })],
   ownerQuota: [ownerQuotaKey('user:ann'), encodeOwnerQuota({ ...quota, countFrom: 257, countEnd: 70_000 })],
+  origin: [originKey(7, 'a', originDigest('id')), encodeOrigin({ version: 300, modifiedMs: 1000 })],
 };
 
 t.test('golden rows', async (test) => {

@@ -93,6 +93,7 @@ const server = createServer({ maxHeaderSize: 2 ** 20 }, (request, response) => {
   const all: Record<string, string> = {
     versioning: xml('VersioningConfiguration', xml('Status', 'Enabled')),
     versions: xml('ListVersionsResult', xml('EncodingType', 'url'), xml('Version', ...fields({ ...ENTRY, ...entry }))),
+    'list-type': xml('ListBucketResult', xml('EncodingType', 'url'), xml('Contents', ...fields({ ...ENTRY, ...entry }))),
     ...documents,
   };
   const asked = [...query.keys()].filter((each) => each !== 'versionId' && each !== 'partNumber');
@@ -112,10 +113,7 @@ for (const round of ['a first run', 'a second run, from a MinIO'])
   await t.test(round, async (t) => {
     const keys = { accessKeyId: 'dummy', secretAccessKey: 'dummy' };
     const { buckets, problems, refused } = await migrate(pool, from, keys, '--delete', '--bucket', Object.keys(QUIRKS).join(','));
-    t.strictSame(
-      refused.map(({ bucket }) => bucket),
-      ['odd-default'],
-    );
+    t.strictSame(refused, []);
     t.strictSame(
       Object.keys(QUIRKS).filter((name) => buckets[name]?.state === 'complete'),
       [...Object.keys(COPIED), ...(isMinio ? ['missing-metadata'] : [])],

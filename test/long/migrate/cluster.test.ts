@@ -1,8 +1,16 @@
 /** Migrates buckets into an encrypted cluster with two partitions, through a node that leads neither, and across a change of leader. */
-import { CreateBucketCommand, CreateMultipartUploadCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import {
+  CopyObjectCommand,
+  CreateBucketCommand,
+  CreateMultipartUploadCommand,
+  DeleteObjectsCommand,
+  HeadObjectCommand,
+  PutObjectCommand,
+} from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 import type { Migration } from '../../../src/migration/reports.js';
+import { ModelSource } from '../../migration/model-source.js';
 import { FaultyProxy, historiesOf } from '../../migration/support.js';
 import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
@@ -53,4 +61,19 @@ t.test('a migration into a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
 
   await old.withClient((theirs) => theirs.send(new CreateMultipartUploadCommand({ Bucket: 'second', Key: 'unfinished' })));
   await t.rejects(migrate(...source, '--watch'), /unfinished multipart uploads/, 'the other partition lists what it has left out');
+
+  const [other, Bucket] = [await ModelSource.start(t), 'ids'];
+  const Objects = ['a', 'z'].map((Key) => ({ Key, VersionId: other.put(Bucket, Key, 'old') }));
+  for (const { Key } of Objects) other.put(Bucket, Key, 'newer');
+  await migrate('--from', other.endpoint, '--profile', old.profile, '--bucket', Bucket, '--watch');
+  await cluster.json('one', 'bucket', 'split', NAME, Bucket, '--at', 'm');
+  for (const { Key, VersionId } of Objects) {
+    t.match(await client.send(new HeadObjectCommand({ Bucket, Key, VersionId })), { VersionId, ContentLength: 3 }, 'the old id works');
+    for (const to of BUCKETS) {
+      await client.send(new CopyObjectCommand({ Bucket: to, Key, CopySource: `${Bucket}/${Key}?versionId=${VersionId}` }));
+      t.match(await client.send(new HeadObjectCommand({ Bucket: to, Key })), { ContentLength: 3 });
+    }
+  }
+  await client.send(new DeleteObjectsCommand({ Bucket, Delete: { Objects } }));
+  t.match(await historiesOf(client, Bucket), { a: { length: 1 }, z: { length: 1 } });
 });

@@ -45,7 +45,7 @@ export async function importVersion(
   const { objects, activity } = namespace;
   const [imports, present] = [new ImportedVersions(objects, activity), await objects.versions.of(bucket, key, 1000)];
   const seen = { latest: present[0], nullVersion: present.find(({ version }) => version === 0) };
-  const arrival = { key, modified: { seconds, nanoseconds: 0 }, isNull: bucket.versioning !== 'enabled', ...seen };
+  const arrival = { key, id: String(seconds), modified: { seconds, nanoseconds: 0 }, isNull: bucket.versioning !== 'enabled', ...seen };
   const added = await (content === undefined
     ? imports.addMarker(bucket, arrival)
     : withDraft(objects, bucket, key, content, (draft) => imports.put(bucket, arrival, draft, { ...describe(content), parts: [] })));

@@ -157,6 +157,7 @@ export const migrate = remoteCommand('migrate', 'copy buckets from MinIO or anot
     '--region <REGION>': "the source's region, if it does not tell it",
     '--ca <FILE>': "the certificate of the source's private authority",
     '--delete': 'remove the copied versions that the source no longer has',
+    '--recopy': 'copy the keys again whose copies were deleted in the pool',
     '--new-address': 'the source is that of the earlier runs, under another URL',
     '--dry-run': 'show what would be copied, and change nothing',
     '--watch': 'show progress until the migration ends',
@@ -167,7 +168,7 @@ The pool gets all versions with their metadata, tags, times, ETags and locks,
 and the settings of each bucket. The source is only read. Without --profile, the
 keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the default
 profile. Another run copies only the difference, and continues an interrupted
-one. It never replaces what clients have written in the pool.
+one. It lists what clients have written or deleted in the pool, and keeps that.
 
 On a running pool, the command starts the migration and returns, unless --watch
 is given. Without --from, it shows the last run. The exit code is 10 if items
@@ -180,7 +181,10 @@ were left out, and 1 if something has failed that another run may copy.`,
   ],
 }).action(async (session, { from: url, profile, region, ca, bucket: chosen, dryRun = false, watch = false, cancel, ...given }) => {
   const { output } = session;
-  if (url === undefined && (profile ?? region ?? ca ?? given.delete ?? given.newAddress ?? (dryRun || undefined)) !== undefined)
+  if (
+    url === undefined &&
+    (profile ?? region ?? ca ?? given.delete ?? given.recopy ?? given.newAddress ?? (dryRun || undefined)) !== undefined
+  )
     session.usage("this needs the option '--from <URL>'");
   if (cancel) {
     const { cancelled } = await session.ask({ verb: 'migrate-cancel', buckets: chosen });
@@ -200,7 +204,7 @@ were left out, and 1 if something has failed that another run may copy.`,
   return session.open(async (client, { unmounted }) => {
     const wanted = async (): Promise<readonly string[]> => chosen ?? (await client.request({ verb: 'migrate-buckets', ...access })).buckets;
     const buckets = new Set(await wanted());
-    const options = { dryRun, delete: given.delete === true, newAddress: given.newAddress === true };
+    const options = { dryRun, delete: given.delete === true, recopy: given.recopy, newAddress: given.newAddress === true };
     const { begun, refused } = await start(client, { verb: 'migrate-start', ...access, ...options }, [...buckets]);
     const started = begun.map(({ bucket }) => bucket);
     const runs = await (watch || dryRun || unmounted ? watched(client, output, started) : lastRuns(client, started));

@@ -34,7 +34,7 @@ export type BucketSummary = Pick<Bucket, 'name' | 'owner' | 'createdSeconds'>;
 
 /** What a copy reads of its source. */
 export interface SourceStore extends Pick<ServedStore, 'head' | 'open'> {
-  readonly versions: Pick<Versions, 'marker'>;
+  readonly versions: Pick<Versions, 'marker' | 'bySourceId'>;
 }
 
 /** The methods fail with ENOTCONN if a partition that they need cannot be reached. */

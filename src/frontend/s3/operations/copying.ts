@@ -20,7 +20,7 @@ import { S3Error } from '../protocol/errors.js';
 import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
 import { decodeCopySource } from '../protocol/request-uri.js';
 import { element, xmlDocument } from '../protocol/xml.js';
-import { namedVersion, shownVersion, versionOf } from '../versions/naming.js';
+import { namedVersion, ownId, shownVersion, versionOf } from '../versions/naming.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead } from './conditions.js';
@@ -35,6 +35,8 @@ export const COPY_SOURCE = 'x-amz-copy-source';
 interface Source extends ObjectName {
   readonly recheck: Recheck | undefined;
   readonly store: SourceStore;
+  /** The id as the request gives it, which may be the one from before a migration. */
+  readonly namedId: string | undefined;
 }
 
 /** Returns the source of a copy, if the sender may read it. */
@@ -47,9 +49,10 @@ async function sourceOf(call: BucketCall): Promise<Source> {
   const own = call.store.buckets.get(source.bucket);
   const { bucket: found = own, store = call.store } = (own === undefined ? await call.others?.source(source.bucket) : undefined) ?? {};
   const bucket = checkBucket(call, source.bucket, found, headers.get('x-amz-source-expected-bucket-owner'));
-  const name = { bucket, key: source.key, version: namedVersion(source.versionId) };
+  const id = await ownId(store, bucket, source.key, source.versionId);
+  const name = { bucket, key: source.key, version: namedVersion(id) };
   const recheck = await demandOnObject({ ...call, store }, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
-  return { ...name, version: versionOf(bucket, source.versionId), recheck, store };
+  return { ...name, version: versionOf(bucket, id), recheck, store, namedId: source.versionId };
 }
 
 /** Returns the tags that a copy inherits, if the sender may read them. */
@@ -69,7 +72,8 @@ async function withSource(call: BucketCall, from: Source, use: (source: ObjectRe
       from.recheck,
       async (source) => {
         const { headers, xml } = await use(source);
-        return { headers: { ...headers, [`${COPY_SOURCE}-version-id`]: shownVersion(from.bucket, source.info.version) }, xml };
+        const id = shownVersion(from.bucket, source.info.version);
+        return { headers: { ...headers, [`${COPY_SOURCE}-version-id`]: id && (from.namedId ?? id) }, xml };
       },
       SOURCE_KEY,
     );

@@ -11,7 +11,7 @@ import { asS3Error, S3Error } from '../protocol/errors.js';
 import { storedKey } from '../protocol/leading-slashes.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
-import { DELETE_MARKER, namedVersion, objectNameOf, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
+import { DELETE_MARKER, namedVersion, objectNameOf, ownId, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
 import { DELETE_CONDITIONS, deleteCondition, permitConditions } from './conditions.js';
 import { deleteAllVersions, isForced } from './forced-deletion.js';
 
@@ -61,23 +61,24 @@ type Permitted = (ObjectName & { readonly bypassGovernance: boolean }) | S3Error
 async function permit(call: BucketCall, { key, versionId, conditions }: Deletion): Promise<Permitted> {
   try {
     if (key === '') throw invalidArgument('Key', key, 'must not be empty');
-    const name = { bucket: call.bucket, key, version: namedVersion(versionId) };
+    const id = await ownId(call.store, call.bucket, key, versionId);
+    const name = { bucket: call.bucket, key, version: namedVersion(id) };
     await demandOnObject(call, name.version === undefined ? 's3:DeleteObject' : 's3:DeleteObjectVersion', name);
     await permitConditions(call, name, conditions);
-    return { ...name, version: versionOf(call.bucket, versionId), bypassGovernance: bypassesGovernance(call, name) };
+    return { ...name, version: versionOf(call.bucket, id), bypassGovernance: bypassesGovernance(call, name) };
   } catch (error) {
     return asS3Error(error);
   }
 }
 
 /** Returns the elements that describe a delete marker, or the error. */
-async function attempt(call: BucketCall, { conditions }: Deletion, permitted: Permitted): Promise<string | S3Error> {
+async function attempt(call: BucketCall, { conditions, versionId }: Deletion, permitted: Permitted): Promise<string | S3Error> {
   if (permitted instanceof S3Error) return permitted;
   const { bucket, key, version, bypassGovernance } = permitted;
   try {
     const options = { version, precondition: deleteCondition(conditions, key), bypassGovernance, cause: causeOf(call) };
     const { marker } = await call.store.delete(bucket, key, options);
-    return marker === undefined ? '' : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionIdText(marker));
+    return marker === undefined ? '' : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionId ?? versionIdText(marker));
   } catch (error) {
     return asS3Error(error);
   }

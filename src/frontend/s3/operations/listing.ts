@@ -7,7 +7,7 @@ import { choiceOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls
 import { preciseXmlTime, urlEncoded, userXml, xmlTime } from '../calls/formats.js';
 import { keyOfToken, tokenAfter } from '../protocol/continuation.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { versionOf } from '../versions/naming.js';
+import { ownId, versionOf } from '../versions/naming.js';
 import { listedMetadata } from './listed-metadata.js';
 import { parseUploadId, uploadIdText, uploadXml } from './uploads.js';
 
@@ -122,8 +122,8 @@ export async function listObjectVersions(call: BucketCall): Promise<S3Response> 
   const { store, bucket, request } = call;
   const page = new Page(call);
   const [marker = '', versionMarker = ''] = [request.query.get('key-marker'), request.query.get('version-id-marker')];
-  const afterVersion = versionOf(bucket, versionMarker || undefined, 'version-id-marker');
   if (versionMarker !== '' && marker === '') throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
+  const afterVersion = versionOf(bucket, await ownId(store, bucket, marker, versionMarker || undefined), 'version-id-marker');
   const { versions, prefixes, next } = await store.versions.list(bucket, { ...page.options(marker), afterVersion });
   const objects = versions.flatMap((item) => (item.isMarker ? [] : item));
   await page.describe(objects, true);

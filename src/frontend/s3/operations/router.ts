@@ -10,7 +10,7 @@ import { checkEncryption, withEncryptionHeaders } from '../encryption/headers.js
 import { S3Error } from '../protocol/errors.js';
 import { isSubResource } from '../protocol/parameters.js';
 import { repeatedParameter } from '../protocol/request-uri.js';
-import { namedVersion } from '../versions/naming.js';
+import { isSourceId, namedVersion, ownId, VERSION_ID } from '../versions/naming.js';
 import { asksForLock, LOCK_HEADERS } from '../versions/object-locks.js';
 import { refuseAbsentFeatures } from './absent-features.js';
 import { WITH_OBJECT_LOCK } from './buckets.js';
@@ -68,6 +68,14 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
   const call: BucketCall = { store, region, hashing, clock, random, encrypted, authoriser, others, request, bucket, recheck: undefined };
   if (found.scope === 'bucket') demand(call, { action, bucket });
   if (found.scope === 'object') {
+    const id = request.query.get('versionId');
+    if (isSourceId(bucket, id)) {
+      const query = new Map(request.query).set('versionId', (await ownId(store, bucket, request.key, id)) ?? '');
+      const response = await route(context, { ...request, query });
+      // A client may compare the id in the response with the one that it has sent.
+      const isShown = response.headers?.[VERSION_ID] !== undefined && /^[\x21-\x7e]+$/.test(id ?? '');
+      return isShown ? { ...response, headers: { ...response.headers, [VERSION_ID]: id } } : response;
+    }
     const name = { bucket, key: request.key, version: namedVersion(request.query.get('versionId')) };
     const needed = name.version === undefined ? action : (found.versionAction ?? action);
     // With a version, the operation could fail before it opens the object, and so reveal that the bucket has no versioning.

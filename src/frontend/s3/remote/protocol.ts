@@ -97,6 +97,7 @@ export interface StoreCalls {
   ) => Promise<Rechecked>;
   listVersions: OnBucket<store.Versions['list']>;
   versionsOf: OnBucket<store.Versions['of']>;
+  bySourceId: OnBucket<store.Versions['bySourceId']>;
   marker: OnBucket<store.Versions['marker']>;
 
   createUpload: OnBucket<store.MultipartUploads['create']>;

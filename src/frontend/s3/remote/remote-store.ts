@@ -97,6 +97,7 @@ export class RemoteStore implements ServedStore {
     this.versions = {
       list: (bucket, wanted) => channel.call('listVersions', nameOf(bucket), wanted),
       of: (bucket, key, limit, after) => channel.call('versionsOf', nameOf(bucket), key, limit, after),
+      bySourceId: (bucket, key, id) => channel.call('bySourceId', nameOf(bucket), key, id),
       marker: (bucket, key, version) => channel.call('marker', nameOf(bucket), key, version),
       lock: (bucket, key, change, version, check, cause) =>
         rechecking(check, (approved) => channel.call('lock', nameOf(bucket), key, change, version, approved, cause)),
@@ -207,7 +208,10 @@ export class RemoteStore implements ServedStore {
     const store: SourceStore = {
       head: (_bucket, key, version) => channel.call('head', named, key, version),
       open: (_bucket, key, version) => this.#open(named, key, version),
-      versions: { marker: (_bucket, key, version) => channel.call('marker', named, key, version) },
+      versions: {
+        marker: (_bucket, key, version) => channel.call('marker', named, key, version),
+        bySourceId: (_bucket, key, id) => channel.call('bySourceId', named, key, id),
+      },
     };
     return { bucket, store };
   }

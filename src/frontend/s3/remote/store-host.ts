@@ -247,6 +247,7 @@ export class StoreHost {
       checkWritable: () => store.checkWritable(),
       isInMirror: (bucket, key) => store.isInMirror(this.#bucket(bucket), key),
       head: (named, key, version) => this.#onSource(named, (source, bucket) => source.head(bucket, key, version)),
+      bySourceId: (named, key, id) => this.#onSource(named, (source, bucket) => source.versions.bySourceId(bucket, key, id)),
       marker: (named, key, version) => this.#onSource(named, (source, bucket) => source.versions.marker(bucket, key, version)),
       list: (bucket, options) => store.list(this.#bucket(bucket), options),
       delete: (bucket, key, options) => store.delete(this.#bucket(bucket), key, withCondition(options)),

@@ -1,6 +1,8 @@
 /** Reads the version that a request names, shows versions in responses, and explains why a version was not found. */
+import { MIGRATION_SETTING } from '../../../namespace/api/migration-marks.js';
 import type { Bucket, ObjectInfo, VersionId } from '../../../namespace/api/object-store.js';
-import { parseVersionId, versionIdText } from '../../../namespace/api/version-ids.js';
+import { ABSENT_VERSION, parseVersionId, versionIdText } from '../../../namespace/api/version-ids.js';
+import type { SourceStore } from '../api/partition.js';
 import { accessDenied, mayList, type ObjectName } from '../calls/access.js';
 import { invalidArgument, type BucketCall, type ReadingCall } from '../calls/call.js';
 import { httpTime } from '../calls/formats.js';
@@ -8,6 +10,18 @@ import { S3Error } from '../protocol/errors.js';
 
 export const VERSION_ID = 'x-amz-version-id';
 export const DELETE_MARKER = 'x-amz-delete-marker';
+
+/** Returns true for an id that a version may have had at the source of a migration. An id in this pool's form is always its own. */
+export function isSourceId({ settings, versioning }: Bucket, text: string | undefined): boolean {
+  return Boolean(text) && versioning !== undefined && settings.has(MIGRATION_SETTING) && parseVersionId(text ?? '') === undefined;
+}
+
+/** Translates an id from the source. An unknown one becomes that of no version, so that only an authorised sender learns of it. */
+export async function ownId(store: SourceStore, bucket: Bucket, key: string, text: string | undefined): Promise<string | undefined> {
+  return text !== undefined && isSourceId(bucket, text)
+    ? versionIdText((await store.versions.bySourceId(bucket, key, text)) ?? ABSENT_VERSION)
+    : text;
+}
 
 /** Parses a version for the authorisation, before which a response must not depend on the bucket. @throws S3Error InvalidArgument */
 export function namedVersion(text: string | undefined, name = 'versionId'): VersionId | undefined {
@@ -49,7 +63,7 @@ export async function notFound(call: ReadingCall, name: ObjectName): Promise<S3E
   };
   if (version === undefined || bucket.versioning === undefined)
     return new S3Error('NoSuchKey', undefined, { fields: { Key: key }, headers });
-  const fields = { Key: key, VersionId: versionIdText(version) };
+  const fields = { Key: key, VersionId: version === ABSENT_VERSION ? undefined : versionIdText(version) };
   if (marker === undefined) return new S3Error('NoSuchVersion', undefined, { fields, headers });
   return new S3Error('MethodNotAllowed', 'The version is a delete marker.', { fields, headers: { ...headers, allow: 'DELETE' } });
 }
