@@ -2,7 +2,7 @@
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { sourceKeys } from '../../../src/migration/listings.js';
+import { sourceKeys, withCurrentLast } from '../../../src/migration/listings.js';
 import { Source } from '../../../src/migration/source.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { startSeaweedfs } from './servers.js';
@@ -25,11 +25,12 @@ t.test('SeaweedFS', { skip: lacksS3Program('weed'), timeout: 900_000 }, async (t
       await client.send(new s3.PutObjectCommand({ Bucket, Key, Body: Buffer.alloc(at + 1) }));
     }
     const source = await Source.open({ from: endpoint, credentials }, systemClock, abort.signal);
+    const from = { source, name: Bucket, isVersioned: true };
     const expected = [...new Set(keys)].map((key) => `${key}: ${keys.flatMap((each, at) => (each === key ? at + 1 : [])).join()}`);
     for (let length = 1; length <= keys.length; length++) {
       const found: string[] = [];
-      for await (const batch of sourceKeys({ source, name: Bucket, isVersioned: true }, { 'max-keys': String(length) }))
-        found.push(...batch.map(({ key, there }) => `${key}: ${there.map(({ size }) => size).join()}`));
+      for await (const batch of sourceKeys(from, { 'max-keys': String(length) }))
+        for (const { key, there } of batch) found.push(`${key}: ${(await withCurrentLast(from, there)).map(({ size }) => size).join()}`);
       t.strictSame(found.sort(), expected.sort(), `pages of ${length}`);
     }
   });
