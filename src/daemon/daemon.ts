@@ -31,6 +31,7 @@ import { followMembership } from '../config/pool-definition.js';
 import { newPoolSettings } from '../config/settings.js';
 import type { Mount } from '../frontend/api/mount.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
+import { checkNoLeadingSlashes } from '../frontend/s3/protocol/leading-slashes.js';
 import { reportFrontEnd } from '../monitoring/api/front-end-report.js';
 import { summariseUploads } from '../monitoring/api/server-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
@@ -454,7 +455,11 @@ export class Daemon {
         opened_for: mountpoint !== undefined ? 'mount' : served ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
         ...reportUnwritten(pool),
       }),
-      configureS3: (settings) => s3.configure(settings).then(() => s3.report),
+      configureS3: async (settings) => {
+        if (settings?.compat !== undefined && s3.settings?.compat === undefined) await checkNoLeadingSlashes(pool.namespace.objects);
+        await s3.configure(settings);
+        return s3.report;
+      },
       configureWebsites: (settings) => s3.configureWebsites(settings),
       configureConsole: (settings) => monitoring.configureConsole(settings),
       login: (origin) => monitoring.login(origin),

@@ -89,7 +89,8 @@ export class BucketRun {
     const { state, objectLock } = await protectionOf({ source, name });
     await this.#checkAddress();
     await source.identify();
-    this.parts.tally.report.from_minio = source.isMinio;
+    // The bucket's ACLs stay off, also if a proxy hides the server from a later run.
+    this.parts.tally.report.from_minio = source.isMinio || recordOf(this.#bucket).last?.from_minio === true;
     if (!dryRun) await this.parts.origins.enable();
     if (dryRun || this.#bucket !== undefined) return;
     await store.buckets.create({ name, owner: '', creator, versioning: { state, objectLock } });

@@ -7,7 +7,7 @@ import { PARTS_MAX } from '../frontend/s3/calls/limits.js';
 import { hexToBase64 } from '../frontend/s3/hashing/digest-set.js';
 import type { Hasher } from '../frontend/s3/hashing/hasher.js';
 import { checksumHeader, joinChecksums, joinEtags } from '../frontend/s3/operations/checksums.js';
-import { CONTENT_HEADERS, REDIRECT_ENTRY, REDIRECT_HEADER, TAG_COUNT } from '../frontend/s3/operations/metadata.js';
+import { CONTENT_HEADERS, REDIRECT_ENTRY, REDIRECT_HEADER, TAG_COUNT } from '../frontend/s3/calls/metadata.js';
 import { parseTimestamp } from '../frontend/s3/protocol/timestamp.js';
 import type { XmlElement } from '../frontend/s3/protocol/xml.js';
 import type { Checksum, Draft, ObjectLock, ObjectPart } from '../namespace/api/object-store.js';

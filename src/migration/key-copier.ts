@@ -6,7 +6,7 @@ import type { Semaphore } from '../base/async/semaphore.js';
 import { must } from '../base/assert.js';
 import { asOperatingError, ignoreFailure, refuse } from '../base/errors.js';
 import type { Hasher } from '../frontend/s3/hashing/hasher.js';
-import { copiedDescription } from '../frontend/s3/operations/metadata.js';
+import { copiedDescription } from '../frontend/s3/calls/metadata.js';
 import { decodeTags, objectTags, TAGS } from '../frontend/s3/protocol/tags.js';
 import { percentEncode } from '../frontend/s3/protocol/request-uri.js';
 import { originDigest, type OriginRow } from '../index/schema/origin-rows.js';

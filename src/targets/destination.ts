@@ -13,7 +13,7 @@ import { CONTINUE_BYTES_MIN } from '../disk/s3/limits.js';
 import { createSdkClient } from '../disk/s3/s3-client.js';
 import { UploadBody } from '../disk/s3/upload-body.js';
 import { REPLICA_HEADER } from '../frontend/s3/events/cause.js';
-import { metadataHeaders, TAG_COUNT } from '../frontend/s3/operations/metadata.js';
+import { metadataHeaders, TAG_COUNT } from '../frontend/s3/calls/metadata.js';
 import { copiedTags, objectTags } from '../frontend/s3/protocol/tags.js';
 import type { Lack } from '../index/schema/outbox-rows.js';
 import { toMs } from '../namespace/api/locks.js';

@@ -2,6 +2,7 @@
 import { LRUCache } from 'lru-cache';
 import * as v from 'valibot';
 import { asOperatingError } from '../../../base/errors.js';
+import { MIGRATION_SETTING } from '../../../namespace/api/migration-marks.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
 import type { Compat } from '../api/exchange.js';
@@ -54,7 +55,7 @@ const fromMinioSchema = v.pipe(v.string(), v.parseJson(), v.object({ last: v.obj
 function hasAclsOff({ settings }: Bucket): boolean | undefined {
   const chosen = settings.get(ACCESS_SETTINGS.acls);
   if (chosen !== undefined) return chosen !== 'on';
-  return v.safeParse(fromMinioSchema, settings.get('migration')).success || undefined;
+  return v.safeParse(fromMinioSchema, settings.get(MIGRATION_SETTING)).success || undefined;
 }
 
 export class BucketRuleCache {

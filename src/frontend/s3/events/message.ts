@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { EventRow } from '../../../namespace/api/outbox.js';
 import { versionIdText } from '../../../namespace/api/version-ids.js';
-import { metadataHeaders } from '../operations/metadata.js';
+import { metadataHeaders } from '../calls/metadata.js';
 import { percentEncodePath } from '../protocol/request-uri.js';
 
 /** Names the maker of a change that no S3 request has made. */

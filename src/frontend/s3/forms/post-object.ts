@@ -5,7 +5,7 @@ import type { Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
-import { CONTENT_HEADERS } from '../operations/metadata.js';
+import { CONTENT_HEADERS } from '../calls/metadata.js';
 import { S3Error } from '../protocol/errors.js';
 import { storedKey } from '../protocol/leading-slashes.js';
 import { FORM_BYTES_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';

@@ -24,7 +24,7 @@ import { namedVersion, ownId, shownVersion, versionOf } from '../versions/naming
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead } from './conditions.js';
-import { copiedDescription, describedBy, REDIRECT_ENTRY, redirectOf, withTags } from './metadata.js';
+import { copiedDescription, describedBy, REDIRECT_ENTRY, redirectOf, withTags } from '../calls/metadata.js';
 import { parseCopyRange, type ByteRange } from './ranges.js';
 import { withObject } from './reading.js';
 import { keyOfUpload, partNumberOf, uploadNameOf } from './uploads.js';

@@ -11,7 +11,7 @@ import type { Action } from '../policy/actions.js';
 import { percentEncode } from '../protocol/request-uri.js';
 import { objectTags } from '../protocol/tags.js';
 import { element, group } from '../protocol/xml.js';
-import { CONTENT_HEADERS, metadataHeaders } from './metadata.js';
+import { CONTENT_HEADERS, metadataHeaders } from '../calls/metadata.js';
 
 /** A header's name becomes the name of an element, and XML allows fewer characters there. */
 const USER_HEADER = /^x-amz-meta-[\w.-]*$/;

@@ -22,7 +22,7 @@ import { notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/na
 import { addLockHeaders } from '../versions/object-locks.js';
 import { checksumHeaders, checksumValueXml, checksumXml } from './checksums.js';
 import { checkRead, rangeApplies } from './conditions.js';
-import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders, TAG_COUNT } from './metadata.js';
+import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders, TAG_COUNT } from '../calls/metadata.js';
 import { parseRange, type ByteRange } from './ranges.js';
 
 /** A request with another method opens the source of a copy. */

@@ -46,7 +46,7 @@ import { DELETE_CONDITIONS, WRITE_CONDITIONS } from './conditions.js';
 import { COPY_SOURCE, copyObject, uploadPartCopy } from './copying.js';
 import { deleteObject, deleteObjects } from './deleting.js';
 import { listObjects, listObjectsV2, listObjectVersions, listUploads } from './listing.js';
-import { CONTENT_HEADERS } from './metadata.js';
+import { CONTENT_HEADERS } from '../calls/metadata.js';
 import { getObject, getObjectAttributes } from './reading.js';
 import {
   deleteBucketTagging,

@@ -19,7 +19,7 @@ import { element, group, xmlDocument } from '../protocol/xml.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumValueXml, wantedAlgorithm } from './checksums.js';
 import { requiredSeconds } from './conditions.js';
-import { metadataOf } from './metadata.js';
+import { metadataOf } from '../calls/metadata.js';
 import { describeContent, withBody } from './writing.js';
 
 /** The fixed width makes the order of the texts that of the numbers. */

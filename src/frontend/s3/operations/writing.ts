@@ -19,7 +19,7 @@ import { createdVersion, VERSION_ID } from '../versions/naming.js';
 import { wantedLock } from '../versions/object-locks.js';
 import { checksumHeaders, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { writeCondition } from './conditions.js';
-import { metadataOf } from './metadata.js';
+import { metadataOf } from '../calls/metadata.js';
 
 function checkSize(bytes: number): void {
   if (bytes > PUT_BYTES_MAX)

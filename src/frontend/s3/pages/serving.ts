@@ -2,7 +2,7 @@
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demandOnOpening, findBucket } from '../calls/access.js';
 import type { BucketCall, Context } from '../calls/call.js';
-import { metadataHeaders, REDIRECT_HEADER } from '../operations/metadata.js';
+import { metadataHeaders, REDIRECT_HEADER } from '../calls/metadata.js';
 import { answerRead, withObject } from '../operations/reading.js';
 import { asS3Error, type S3Error } from '../protocol/errors.js';
 import { errorHeaders } from '../protocol/website.js';

@@ -2,6 +2,8 @@
  * Drops the slashes at the start of a key, as MinIO does. This precedes routing and authorisation, so a policy sees the key that the store
  * gets. MinIO keeps them in the prefix and the markers of a listing of objects.
  */
+import { refuse } from '../../../base/errors.js';
+import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { Compat, S3Request } from '../api/exchange.js';
 import { S3Error } from './errors.js';
 import { decodeCopySource, percentEncodePath, type RequestUri } from './request-uri.js';
@@ -29,4 +31,15 @@ export function withCompat(request: S3Request, compat: Compat | undefined): S3Re
   const prefix = query.has('uploads') ? storedKey(query.get('prefix') ?? '', compat) : '';
   if (prefix !== '') query = new Map(query).set('prefix', prefix);
   return { ...request, headers, query, compat };
+}
+
+/** A request for such a key would act on another one. @throws OperatingError EEXIST */
+export async function checkNoLeadingSlashes(store: ObjectStore): Promise<void> {
+  for (const bucket of store.buckets.all())
+    if ((await store.list(bucket, { prefix: '/', delimiter: '', after: '', limit: 1 })).objects.length > 0)
+      refuse(
+        'EEXIST',
+        `the bucket "${bucket.name}" has keys that begin with a slash, which --compat minio would hide`,
+        'Rename them first.',
+      );
 }

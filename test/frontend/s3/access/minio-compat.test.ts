@@ -4,6 +4,8 @@ import type { S3 } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import t from 'tap';
 import { asMinioPolicy } from '../../../../src/frontend/s3/policy/minio.js';
+import { checkNoLeadingSlashes } from '../../../../src/frontend/s3/protocol/leading-slashes.js';
+import { BucketRig } from '../../../objects/fixture.js';
 import { codeOf } from '../operations/fixture.js';
 import { assuming, callSts, putRole } from '../sts/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw } from './fixture.js';
@@ -130,4 +132,12 @@ t.test('AssumeRole for oneself gives no more than the user has', async (t) => {
     for (const action of ['sts:AssumeRole', 'sts:GetSessionToken'])
       t.equal((await callSts(rig, await rig.user('app', policy, deny(action)), 'AssumeRole')).outcome, 'AccessDenied');
   }
+});
+
+t.test('the keys that the option would hide are found', async (t) => {
+  const other = await BucketRig.open(t);
+  await other.put('a//b');
+  await t.resolves(checkNoLeadingSlashes(other.store));
+  await other.put('/a');
+  await t.rejects(checkNoLeadingSlashes(other.store), /"photos" has keys/);
 });

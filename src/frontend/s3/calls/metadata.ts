@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import { lookup } from 'mime-types';
 import type { Metadata, ObjectInfo } from '../../../namespace/api/object-store.js';
-import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from '../calls/limits.js';
+import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from './limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';
 
