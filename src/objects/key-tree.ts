@@ -17,6 +17,7 @@ import {
 } from '../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../index/schema/object-rows.js';
 import { versionRange, type VersionRow } from '../index/schema/version-rows.js';
+import { PRIVATE_FILES_SETTING } from '../namespace/api/access-settings.js';
 import { hasLock, withLock, type LockChange, protectionOf } from '../namespace/api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
@@ -145,6 +146,9 @@ export class KeyTree {
     if (bucket.defaultRetention?.mode === 'compliance' && options.lock?.retention === undefined) change.clockWatch.checkForNewLock();
     const lock = lockOfPut(bucket, options.lock, change.clockWatch.retentionStartMs(now));
     const owner = ownerIn(bucket, options.owner);
+    // A copy onto itself, with which clients change a header, must not publish a private file of a website.
+    const old = bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse' ? await findObject(change, bucket.directory, at.key) : undefined;
+    const mode = S_IFREG | (old !== undefined && (old.row.mode & 0o004) === 0 ? 0o600 : 0o666);
     // A lock on a directory would also affect the other objects in it.
     const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, options.precondition);
     const version = await this.history.nextId(at);
@@ -159,7 +163,7 @@ export class KeyTree {
         })
       : await this.#putFile(at, path, owner, async (parent) => {
           const { ino, size, allocatedBytes, generation } = await content();
-          const inherited = await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
+          const inherited = await newRow(change, parent, mode, owner, now, ino);
           const made = withClass(inherited, change.classes.get(options.storageClass ?? classOf(inherited)).number);
           return writeMetadata(change, changedInode(made, { size, allocatedBytes, generation, etag, version }), options.metadata);
         });

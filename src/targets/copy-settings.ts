@@ -1,6 +1,6 @@
 /** Gives a copy the tags and the lock of its source. It first reads what the target has, because some servers ignore what they cannot hold. */
 import * as s3 from '@aws-sdk/client-s3';
-import { asOperatingError, type OperatingError } from '../base/errors.js';
+import { asOperatingError, type OperatingError, refuse } from '../base/errors.js';
 import { isTransient, statusOf } from '../disk/s3/failures.js';
 import { objectTags } from '../frontend/s3/protocol/tags.js';
 import type { Retention } from '../namespace/api/locks.js';
@@ -15,6 +15,7 @@ export interface Copy {
 
 /** The server, or this bucket of it, does not offer what a request has asked for. */
 export function isUnsupported(error: OperatingError): boolean {
+  if (error.code === 'ENOTSUP') return true;
   return error.code === 'EIO' && !isTransient(error) && [400, 405, 501].includes(statusOf(error) ?? 0);
 }
 
@@ -48,12 +49,18 @@ export async function copyTags({ name, call }: Copy, { metadata }: ObjectInfo): 
 
 /** It never shortens or weakens a retention. @param isNew the copy cannot have a legal hold that must be lifted */
 export async function copyLock({ name, call }: Copy, lock: ObjectInfo['lock'], nowMs: number, isNew: boolean): Promise<void> {
+  const wanted = inForce(lock.retention, nowMs);
+  // SeaweedFS stores and shows a lock in any bucket, but enforces it only with Object Lock.
+  if (wanted !== undefined || lock.legalHold)
+    await call((sdk, options) => sdk.send(new s3.GetObjectLockConfigurationCommand({ Bucket: name.Bucket }), options)).catch(
+      (thrown: unknown) =>
+        statusOf(asOperatingError(thrown)) === 404 ? refuse('ENOTSUP', 'the bucket has no Object Lock') : unknownIfDenied(thrown),
+    );
   const found = await call((sdk, options) => sdk.send(new s3.HeadObjectCommand(name), options)).catch(unknownIfDenied);
   if (lock.legalHold !== (found?.ObjectLockLegalHoldStatus === 'ON') || (found === undefined && !isNew)) {
     const LegalHold = { Status: lock.legalHold ? 'ON' : 'OFF' } as const;
     await call((sdk, options) => sdk.send(new s3.PutObjectLegalHoldCommand({ ...name, LegalHold }), options));
   }
-  const wanted = inForce(lock.retention, nowMs);
   const foundMs = found?.ObjectLockRetainUntilDate?.getTime() ?? 0;
   const isStrict = found?.ObjectLockMode === 'COMPLIANCE' && foundMs > nowMs;
   if (wanted === undefined || (wanted.untilMs <= foundMs && (isStrict || wanted.mode === 'governance'))) return;

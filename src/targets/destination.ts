@@ -28,6 +28,7 @@ interface Command {
   readonly middlewareStack: { add(middleware: (next: Next) => Next, options: { step: 'build' } | { step: 'deserialize' }): void };
 }
 
+const UNLIKE_A_PATH = /^\/|\/\/|\\|(^|\/)\.\.?(\/|$)/;
 const NOT_ASCII = /[\u0080-\uffff]/;
 
 /** The SDK signs a header as UTF-8, and Node sends one byte for each character. The values are therefore converted after the signing. */
@@ -128,6 +129,7 @@ export class Destination {
 
   /** Returns the id of the delete marker, like `put`. */
   async markDeleted(key: string): Promise<string> {
+    await this.#checkKey(key, 0);
     const command = withHeaders(new s3.DeleteObjectCommand(this.#place(key)), {});
     const answer = await this.#call((options) => this.#sdk.send(command, options));
     if (answer.$metadata.httpStatusCode !== 204 && (answer.DeleteMarker ?? answer.$metadata.requestId) === undefined)
@@ -137,6 +139,7 @@ export class Destination {
 
   /** Returns the id of the copy, which is empty at a server that keeps no versions. */
   async put(reader: ObjectReader, storageClass: string | undefined): Promise<string> {
+    await this.#checkKey(reader.info.key, reader.info.size);
     const all = Object.entries(this.#headersOf(reader.info, storageClass));
     const plain = all.filter(([name]) => !/^x-amz-(tagging|object-lock)/.test(name));
     return this.#put(reader, Object.fromEntries(all)).catch((thrown: unknown) => {
@@ -202,6 +205,28 @@ export class Destination {
     if (ServerSideEncryption !== undefined || ETag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'))) return;
     const found = await this.#call((options) => this.#sdk.send(new s3.HeadObjectCommand({ ...this.#place(key), VersionId }), options));
     if (found.ETag !== ETag || found.ContentLength !== size) throw this.#unproven();
+  }
+
+  /**
+   * A server that treats keys as paths would store "a//b" over "a/b", and "../b" outside the prefix. The answer to a new upload shows how it
+   * reads a key, and changes no object. Such a server always merges slashes, unless it refuses them.
+   */
+  async #checkKey(key: string, size: number): Promise<void> {
+    if (!UNLIKE_A_PATH.test(key) && !(key.endsWith('/') && size > 0)) return;
+    const keeps = async (tried: string): Promise<boolean> => {
+      const place = this.#place(tried);
+      const { Key, UploadId } = await this.#call((options) => this.#sdk.send(new s3.CreateMultipartUploadCommand(place), options));
+      if (UploadId === undefined) throw this.#unproven();
+      await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand({ ...place, UploadId }), options)).catch(
+        ignoreFailure,
+      );
+      return Key === place.Key;
+    };
+    const isKept = await keeps(`${key}//x`).catch((thrown: unknown) => {
+      if (!isUnsupported(asOperatingError(thrown))) throw thrown;
+      return keeps(key);
+    });
+    if (!isKept) throw new VersionFailure('EINVAL', 'the target treats keys as paths, and would store this one in the place of another');
   }
 
   #unproven(): StoreError {

@@ -16,7 +16,7 @@ import { OutboxRig } from '../objects/outbox/rig.js';
 import { byTier } from '../support/tier.js';
 
 const SEEDS = Number(process.env.SEEDS ?? byTier(12, 300));
-const KEYS = ['a', 'b', 'c', 'd/e', 'odd//key'];
+const KEYS = ['a', 'b', 'c', 'd/e', 'odd//key', 'a/x', 'b/x'];
 const ALL = { prefix: '', delimiter: '', after: '', limit: 1000 };
 const RULE = { id: '', target: 'far', prefix: '', tags: [], enabled: true, priority: 0, delete_markers: true, existing: true };
 

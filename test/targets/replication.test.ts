@@ -346,3 +346,20 @@ t.test('a permanent deletion never takes the only copy from a target without ver
   await near.drain();
   t.same([await server.objects.list(), (await near.service.reports())[0]?.lacks], [['a'], ['deletions']]);
 });
+
+t.test('a target that treats keys as paths gets none that would replace another, and a lock counts only with Object Lock', async (t) => {
+  const [near, changed] = [await openSite(t, true), [] as string[]];
+  await aimAtMock(t, near, ({ url = '', method = '' }, response) => {
+    const key = url.replace(/^\/photos\/|\?.*/g, '');
+    if (url.includes('uploads')) return void response.end(`<Result><Key>${key.replace(/\/+/g, '/')}</Key><UploadId>1</UploadId></Result>`);
+    if (/PUT|DELETE/.test(method) && !url.includes('uploadId')) changed.push(key);
+    const headers = { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"`, 'x-amz-object-lock-legal-hold': 'ON' };
+    response.writeHead(url.includes('object-lock') ? 404 : 200, headers).end();
+  });
+  for (const key of ['d//e', '../other', 'dir/']) await near.objects.put(key, 'a');
+  await near.store.delete(near.bucket(), 'd//e');
+  await near.objects.put('a', 'a', { lock: { retention: undefined, legalHold: true } });
+  await near.drain();
+  t.same(changed, ['a']);
+  t.match((await near.service.reports())[0], { failed: 4, lacks: ['locks'] });
+});

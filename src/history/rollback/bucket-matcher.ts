@@ -5,7 +5,7 @@ import { deletedUserKey } from '../../index/schema/account-rows.js';
 import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
 import { savedRowRange } from '../../index/schema/snapshot-rows.js';
 import { tableRows } from '../../index/schema/table-rows.js';
-import { withAclId } from '../../namespace/api/access-settings.js';
+import { withAclId, PRIVATE_FILES_SETTING } from '../../namespace/api/access-settings.js';
 import { heldText, isLifecycleHeld, LIFECYCLE_SETTING, lifecycleOf, withHeldLifecycle } from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
@@ -135,6 +135,7 @@ export class BucketMatcher {
     const { buckets } = parts;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
     const settings = withRulesOf(found, withAclId(saved).settings);
+    if (found?.settings.get(PRIVATE_FILES_SETTING) === 'refuse') settings.set(PRIVATE_FILES_SETTING, 'refuse');
     // The name of a deleted user may belong to a new one by now.
     const wasDeleted = (await parts.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length > 0;
     const owner = wasDeleted ? (found?.owner ?? '') : saved.owner;

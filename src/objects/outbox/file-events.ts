@@ -7,6 +7,7 @@ import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { EventName } from '../../namespace/api/outbox.js';
 import { newestOlder, olderVersion } from '../history.js';
+import { findObject } from '../key-lookup.js';
 import { keyAt, type Place, placeOf, placeOfFile } from '../key-places.js';
 import { readMetadata } from '../metadata.js';
 import type { Emitter } from './emitter.js';
@@ -67,6 +68,10 @@ async function left({ written, walks, before }: Options, emitter: Emitter, { par
   if (bucket.versioning && (await olderVersion(emitter.change, bucket.directory, key, old.version)) === undefined)
     await emitter.forget({ bucket, key, version: old.version });
   if (row && isObject(row) && isDirectory(row.mode) === isDirectory(old.mode)) return;
+  // During a restore, a key can have a second file in `.s3-keys`.
+  const rest = (await findObject(emitter.change, bucket.directory, key))?.row;
+  if (rest !== undefined && rest.ino !== row?.ino)
+    return emitter.raise({ name: 'ObjectCreated:Put', bucket, key, version: rest.version, row: rest });
   const newest = bucket.versioning && (await newestOlder(emitter.change, bucket.directory, key));
   const isMarked = newest?.ino === 0 && (await olderVersion(before, bucket.directory, key, newest.version))?.order !== newest.order;
   // The target has no copy of a file that nobody has seen under its old name.

@@ -39,6 +39,7 @@ t.test('a request that is not well formed is refused with its cause', async (t) 
     ['user-create', { name: 'a', admn: true }, 400, /"admn": there is no such field/],
     ['user-create', { name: '\ud800' }, 400, /invalid Unicode/],
     ['user-create', { name: 'a'.repeat(1 << 20) }, 413, /at most/],
+    ['replication-set', { bucket: 'b', rule: { target: 'far', Prefix: 'a' } }, 400, /Prefix/],
     ['user-show?name=%00', undefined, 400, /NUL/],
     ['user-show?name=123', undefined, 404, /"123"/],
     ['events?limit=many', undefined, 400, /"limit"/],

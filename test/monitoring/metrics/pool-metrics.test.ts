@@ -44,7 +44,12 @@ function rig(status: () => Promise<StatusReport> = () => Promise.resolve(GOOD)) 
   };
   const meters = new S3Meters();
   const server = { load: { connections: 0, requests: 0, refusals: noRefusals() }, bytesInFlight: { bytesIn: 0, bytesOut: 0 } };
-  const pool = { jobs: { all: () => [] }, diskSet: { members: () => [] }, traffic: { elapsedMs: 0, of: noTraffic } };
+  const pool = {
+    namespace: { tasks: { all: () => [] } },
+    jobs: { all: () => [] },
+    diskSet: { members: () => [] },
+    traffic: { elapsedMs: 0, of: noTraffic },
+  };
   const metrics = new PoolMetrics({
     name: 'tank',
     pool: pool as unknown as MetricsSources['pool'],

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import type { ControlRequest, AnswerOf } from '../../../admin/operations.js';
 import { systemRandom } from '../../../base/async/clock.js';
-import { refuse } from '../../../base/errors.js';
+import { refuse, ignoreFailure } from '../../../base/errors.js';
 import { parseCount } from '../../../base/values/number.js';
 import { nodeNotRunning } from '../../../config/cluster-settings.js';
 import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../../config/console-settings.js';
@@ -54,7 +54,7 @@ Example:
       '--domain <NAME>': 'also accept requests to the host BUCKET.NAME',
       '--region <NAME>': { about: 'the region', default: DEFAULT_REGION },
       '--signature-v2': 'also accept the obsolete Signature Version 2',
-      '--compat <SERVER>': 'use the defaults of another server; the only one is "minio"',
+      '--compat <SERVER>': 'use the defaults of "minio", until a later call gives "none"',
       '--block-public-access': 'refuse and ignore public ACLs and bucket policies in all buckets',
       '--limit <NAME=COUNT>': repeated('change a limit on connections, requests or their rate'),
       '--workers <COUNT>': 'the processes that serve requests; by default one for every two processors, and at most 8',
@@ -85,7 +85,7 @@ ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).jo
         ...(domain !== undefined && { domain: parseDomain(domain) }),
         region: parseRegion(region),
         signatureV2,
-        ...(compat !== undefined && { compat: parseCompat(compat) }),
+        ...((compat === undefined ? await hasCompat(context) : parseCompat(compat)) && { compat: 'minio' }),
         ...(blockPublicAccess && { blockPublicAccess }),
         ...(limit && { limits: parseLimits(limit) }),
         ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
@@ -232,8 +232,16 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
   return limits;
 }
 
-function parseCompat(text: string): 'minio' {
-  return text.trim().toLowerCase() === 'minio' ? 'minio' : invalid('--compat', text, 'Give "minio", or leave the option out.');
+/** Unlike the other options it stays, because uploads with a public ACL would otherwise become public unasked. */
+async function hasCompat({ context, folders, pool }: Session): Promise<boolean> {
+  const { s3, cluster } = await readDefinition(folders, pool);
+  const shared = cluster && (await askDaemon(context, pool, { verb: 'status' }).catch(ignoreFailure))?.s3;
+  return (shared ?? s3)?.compat !== undefined;
+}
+
+function parseCompat(text: string): boolean {
+  const name = text.trim().toLowerCase();
+  return name === 'minio' || (name !== 'none' && invalid('--compat', text, 'Give "minio" or "none".'));
 }
 
 function parseWorkers(text: string): number {

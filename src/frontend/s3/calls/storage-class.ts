@@ -12,7 +12,7 @@ export function wantedClass({ store: { classes }, request }: BucketCall): number
   const name = request.headers.get(STORAGE_CLASS) ?? '';
   if (name === '') return undefined;
   const number = classes.numberOf(name.toUpperCase());
-  if (number !== undefined) return number;
+  if (number !== undefined || (request.compat === 'minio' && name === 'REDUCED_REDUNDANCY')) return number;
   throw new S3Error('InvalidStorageClass', `The storage class is not defined. This server has ${classes.names().join(', ')}.`, {
     fields: { StorageClassRequested: name },
   });

@@ -46,11 +46,7 @@ export async function withObject(
     let response: S3Response | undefined;
     try {
       recheck?.(reader.info);
-      if (
-        reader.info.isPrivate === true &&
-        call.request.identity === undefined &&
-        name.bucket.settings.get(PRIVATE_FILES_SETTING) === 'refuse'
-      ) {
+      if (reader.info.isPrivate === true && isOnlyVisitor(call, name, reader.info)) {
         call.request.notes.refusal = 'other users may not read the file in the mount';
         throw new S3Error('AccessDenied');
       }
@@ -62,6 +58,16 @@ export async function withObject(
       if (response?.close === undefined) await reader.close();
     }
   }
+}
+
+/** Returns true if the bucket refuses private files to the public, and the sender has no right of its own to the object. */
+function isOnlyVisitor(call: ReadingCall, name: ObjectName, object: ObjectInfo): boolean {
+  if (name.bucket.settings.get(PRIVATE_FILES_SETTING) !== 'refuse') return false;
+  if (call.request.identity === undefined) return true;
+  const wanted = { ...name, object, action: name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion' } as const;
+  return (
+    decide(call, wanted).by !== 'identity policy' && decide({ ...call, request: { ...call.request, identity: undefined } }, wanted).allowed
+  );
 }
 
 /** What a request selects of an object. */

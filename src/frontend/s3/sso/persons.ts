@@ -11,6 +11,9 @@ import { SUBJECT_CHARS_MAX } from './limits.js';
 /** These claims protect the token or the sign-in, and say nothing about the person. */
 const PROTOCOL_CLAIMS: ReadonlySet<string> = new Set(['nonce', 'at_hash', 'c_hash', 's_hash']);
 
+/** Kubernetes nests these in a claim whose own name has a dot. */
+const POD_CLAIMS = ['namespace', 'serviceaccount.name', 'serviceaccount.uid', 'pod.name', 'node.name'];
+
 const isScalar = (value: unknown): value is string | number | boolean => /^(string|number|boolean)$/.test(typeof value);
 
 function memberAt(payload: unknown, path: string): unknown {
@@ -33,6 +36,7 @@ export function claimsOf({ settings }: Provider, payload: object): Claims {
   const members: [string, unknown][] = [
     ...Object.entries(payload),
     ...named.map((name): [string, unknown] => [name, memberAt(payload, name)]),
+    ...POD_CLAIMS.map((name): [string, unknown] => [`kubernetes.io.${name}`, memberAt(memberAt(payload, 'kubernetes.io'), name)]),
   ];
   const claims = new Map<string, string | readonly string[]>();
   for (const [name, value] of members) {

@@ -347,3 +347,11 @@ t.test('a token of another client, or without all its groups, gets nothing', asy
     t.equal(await outcome({ policy: 'read-only', ...claims }), 'AccessDenied', JSON.stringify(claims));
   for (const claims of [{ azp: CLIENT }, { azp: 'known' }, { _claim_names: { address: 'src1' } }]) t.equal(await outcome(claims), 'ok');
 });
+
+t.test('the namespace of a pod is a claim', async (t) => {
+  await configure({ groupsClaim: 'kubernetes.io.namespace' });
+  t.same(
+    [await outcome({ 'kubernetes.io': { namespace: 'staff' } }), await outcome({ 'kubernetes.io': { namespace: 'dev' } })],
+    ['ok', 'AccessDenied'],
+  );
+});

@@ -68,7 +68,10 @@ t.test('a new website refuses what others may not read in the mount, and an earl
   for (const path of ['.env', 'closed']) await objects.pool.namespace.setattr(await objects.existing(path), { mode: 0o750 }, root);
   const statuses = () => Promise.all(keys.map(async (key) => (await visit(`/${key}`)).status));
   t.same(await statuses(), [403, 403]);
-  t.equal(await codeOf(s3.headObject({ Bucket, Key: '.env' })), 'none', 'a signed request is judged by the policies alone');
+  t.equal(await codeOf(s3.headObject({ Bucket, Key: '.env' })), 'none', "a user's own policy allows it");
+  t.equal(await codeOf(rig.other.getObject({ Bucket, Key: '.env' })), 'AccessDenied', 'a signature alone gives no more than a visitor has');
+  await s3.copyObject({ Bucket, Key: '.env', CopySource: `${Bucket}/.env`, MetadataDirective: 'REPLACE', ACL: 'public-read' });
+  t.same(await statuses(), [403, 403]);
   await objects.store.buckets.configure(objects.bucket, 'private-files', undefined);
   await configure({ IndexDocument });
   t.same(await statuses(), [200, 200]);
