@@ -234,7 +234,7 @@ export class KeyCopier {
       const { key, id } = version;
       const isNull = id === NULL_ID;
       const append = async (): Promise<void> => {
-        if (conflict !== undefined) throw new LeftOut(conflict);
+        if (conflict !== undefined) throw new LeftOut(`${conflict}; this version is not copied, and exists only at the source`);
         const removes = isNull && version.isMarker && nullVersion?.isMarker === false;
         if (removes && (!deletes || doubt() !== undefined))
           throw new LeftOut('this delete marker would remove the copied null version, which only --delete may do');

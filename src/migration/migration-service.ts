@@ -40,11 +40,11 @@ const NOTHING_DONE = {
 
 const STOPPED = 'the daemon has stopped or restarted';
 
-function statusOf(run: Migration): TaskStatus {
+function statusOf(run: Migration, completedMs: number | undefined): TaskStatus {
   const isComplete = run.state === 'complete';
   const state = isRunning(run) ? 'running' : isComplete ? 'idle' : run.state === 'failed' ? 'failing' : 'stopped';
   const reason = isComplete || isRunning(run) ? undefined : (run.error ?? `the last run has ended as ${run.state}`);
-  const succeededAt = isComplete && !run.dry_run ? Math.floor((run.ended_at ?? 0) / 1000) : undefined;
+  const succeededAt = completedMs && Math.floor(completedMs / 1000);
   return { name: `migration/${run.bucket}`, what: 'a migration', state, succeededAt, reason };
 }
 
@@ -59,7 +59,8 @@ export class MigrationService {
 
   constructor(options: MigrationOptions) {
     this.#options = options;
-    options.pool.namespace.tasks.include(async () => this.reports().map(statusOf));
+    const { tasks, objects } = options.pool.namespace;
+    tasks.include(async () => this.reports().map((run) => statusOf(run, recordOf(objects.buckets.get(run.bucket)).completed)));
   }
 
   /** Allows runs again after `stop`. */

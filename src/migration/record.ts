@@ -13,6 +13,8 @@ const recordSchema = v.object({
   last: v.optional(migrationSchema),
   /** The start of the last run before that one which had no failures. */
   finished: v.optional(count),
+  /** The end of the last run that has left nothing out. */
+  completed: v.optional(count),
 });
 type MigrationRecord = Infer<typeof recordSchema>;
 
@@ -29,5 +31,6 @@ export function finishedMs({ last, finished = 0 }: MigrationRecord): number {
 
 export function updateRecord(store: ObjectStore, name: string, fields: Partial<MigrationRecord>): Promise<void> {
   const bucket = bucketNamed(store, name);
-  return store.buckets.configure(bucket, MIGRATION_SETTING, JSON.stringify({ ...recordOf(bucket), ...fields }));
+  const success = fields.last?.state === 'complete' && { completed: fields.last.ended_at ?? undefined };
+  return store.buckets.configure(bucket, MIGRATION_SETTING, JSON.stringify({ ...recordOf(bucket), ...fields, ...success }));
 }

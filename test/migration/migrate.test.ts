@@ -132,7 +132,7 @@ await t.test('a later run follows the source, but keeps what clients have writte
   t.match(kept.problems, [
     /^mixed\/a: .*--delete/,
     /SSE-C/,
-    /^plain\/both: a client has written/,
+    /^plain\/both: a client has written.*only at the source/,
     /^plain\/deleted: .*--delete/,
     /^plain\/raced: a client has changed/,
   ]);
