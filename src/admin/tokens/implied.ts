@@ -11,7 +11,7 @@ const OF_PROVIDER: Implied = { 'key-create': [], 'policy-attach': [] };
 
 export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'user-import': { 'key-create': [], 'policy-create': [], 'policy-attach': [], 'group-add': [], 'key-set': ['replace', 'disableMissing'] },
-  'user-create': OF_USER,
+  // `user-create` needs nothing more, because nobody has a key of the new user.
   'user-set': OF_USER,
   'key-create': OF_USER,
   'key-rotate': { 'key-create': [] },
@@ -37,7 +37,9 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
 
 const isGiven = (value: unknown): boolean => (Array.isArray(value) ? value.length > 0 : (value ?? false) !== false);
 
-export function impliedBy({ operation, request }: Asked): string[] {
+export function impliedBy({ operation, request }: Asked, covers: (name: string) => boolean): string[] {
+  // A scope with both operations is meant to hand out accounts, and can already act as any user.
+  if (IMPLIED[operation.name] === OF_USER && covers('user-set') && covers('key-create')) return [];
   const fields = new Map(Object.entries(request));
   return Object.entries(IMPLIED[operation.name] ?? {}).flatMap(([name, by]) =>
     by.length === 0 || by.some((field) => isGiven(fields.get(field))) ? name : [],

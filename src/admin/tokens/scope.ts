@@ -48,7 +48,7 @@ export function requestRefusal(token: Token, call: Asked, table: OperationTable)
   const covers = (name: string): boolean =>
     token.scope.some((pattern) => (names.get(name) === false ? pattern === name : matches(pattern, name)));
   const made = call.operation.name === 'token-create' ? (call.request as { verb: string; scope?: string[]; expires?: number }) : undefined;
-  const lacking = (made?.scope ?? impliedBy(call)).find((name) => !covers(name));
+  const lacking = (made?.scope ?? impliedBy(call, covers)).find((name) => !covers(name));
   if (lacking !== undefined) return `this request also needs "${lacking}" in the token's scope`;
   return made && (made.expires ?? Infinity) > (token.expires_at ?? Infinity) ? 'the new token would outlast this one' : undefined;
 }

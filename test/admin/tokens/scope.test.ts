@@ -10,7 +10,8 @@ function refusal(scope: string, request: object, expires_at: number | null = nul
 }
 
 t.test('a request needs the scope of all that it does', async (t) => {
-  t.equal(refusal('user-*', { verb: 'user-create', name: 'ann', admin: false, policies: [] }), undefined);
+  t.equal(refusal('user-*', { verb: 'user-set', name: 'ann', admin: false, policies: [] }), undefined);
+  t.equal(refusal('user-*,key-*', { verb: 'user-set', name: 'ann', admin: true }), undefined);
   for (const [scope, request, lacking] of [
     ['user-*', { verb: 'user-import', archive: '' }, 'key-create'],
     ['user-*', { verb: 'user-set', name: 'ann', admin: true }, 'policy-attach'],
@@ -34,7 +35,7 @@ t.test('a token creates no token that can do more, or lasts longer', async (t) =
 });
 
 t.test('the list names real fields, and every operation with a field that grants rights', async (t) => {
-  const fieldsOf = new Map(operations.all.map(({ name, request }) => [name as string, Object.keys(request)]));
+  const fieldsOf = new Map(operations.all.map(({ name, request }) => [name, Object.keys(request)]));
   for (const [name, implied = {}] of Object.entries(IMPLIED))
     for (const [other, fields] of Object.entries(implied))
       t.ok(
@@ -46,8 +47,8 @@ t.test('the list names real fields, and every operation with a field that grants
     ({ name, access }) => access !== 'socket' && fieldsOf.get(name)?.some(grants) && !(name in IMPLIED),
   );
   t.same(
-    unlisted.map(({ name }) => name),
-    ['policy-attach', 'policy-detach', 'bucket-set'],
+    unlisted.map(({ name }) => name).sort(),
+    ['bucket-set', 'policy-attach', 'policy-detach', 'user-create'],
     'granting is what these are for',
   );
 });

@@ -11,7 +11,7 @@ t.test('the move keeps versions, locks and users', async (t) => {
   const commands = must(/^## Moving a pool[^]*?^```sh\n([^]*?)\n```/m.exec(text)?.[1], 'the section has commands');
   const plain = await TestPool.create(t, { name: 'photos', disks: 3 });
   const encrypted = await TestPool.create(t, { name: 'private', disks: 3, encrypt: true });
-  await Promise.all([plain.mount(), encrypted.mount(), mkdir(plain.scratch('usb'))]);
+  await Promise.all([plain.mount(), encrypted.mount(), mkdir(plain.scratch('usb'), { recursive: true })]);
   await plain.ostraka(['key', 'create', 'photos', 'alice']);
   await plain.ostraka(['bucket', 'create', 'photos', 'docs', '--versioning']);
   for (const content of ['old', 'new']) await writeFile(plain.at('docs/plan'), content);
