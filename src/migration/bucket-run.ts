@@ -20,6 +20,7 @@ import { compareHistories } from './history.js';
 import { KeyCopier } from './key-copier.js';
 import { COUNT_AFTER_MS, KEY_VERSIONS_MAX, KEYS_AT_A_TIME } from './limits.js';
 import { listsVersions, pairedKeys, sourceKeys, type KeyPair, type SourceBucket } from './listings.js';
+import { commonPolicy } from './policies.js';
 import { finishedMs, recordOf, updateRecord } from './record.js';
 import { isUnknownAnswer, mayHaveAcls, protectionOf, QUOTA, SETTINGS, type Protection } from './settings.js';
 import { Refusal, type Source } from './source.js';
@@ -54,6 +55,8 @@ export class BucketRun {
   readonly #seen: Record<string, string>;
   /** The bucket may have objects that no migration has copied. */
   #hasOwnObjects = false;
+  /** This run has narrowed the policy that an earlier one copied. */
+  #hasNarrowed = false;
 
   constructor(
     private readonly request: RunRequest,
@@ -269,6 +272,19 @@ export class BucketRun {
     await this.#follow(LIFECYCLE_SETTING, undefined, ours, (now) => this.parts.store.buckets.configure(now, LIFECYCLE_SETTING, undefined));
   }
 
+  /**
+   * A grant that the source has withdrawn since the last run must not cover what this run copies (I17).
+   * @param theirs is undefined if the source's policy cannot be carried
+   */
+  async #dropOutdatedGrants(theirs: string | undefined): Promise<void> {
+    const { policy } = ACCESS_SETTINGS;
+    const ours = this.#bucket?.settings.get(policy);
+    if (this.request.dryRun || ours === undefined || digestOf(ours) !== this.#seen[policy]) return;
+    const common = commonPolicy(ours, theirs);
+    await this.#follow(policy, common, ours, (now) => this.parts.store.buckets.configure(now, policy, common));
+    this.#hasNarrowed ||= common !== ours;
+  }
+
   /** @param isLast the keys are copied; only this round reports problems */
   async #settings(isLast: boolean): Promise<void> {
     const { store, source, tally, isEncrypted } = this.parts;
@@ -280,13 +296,20 @@ export class BucketRun {
       if (stored === undefined && !isLast) continue;
       const bucket = this.#bucket;
       const blocksPublicPolicy = blocksPublic || (bucket && storedBlocks(bucket))?.includes('BlockPublicPolicy') === true;
+      const isPolicy = stored === ACCESS_SETTINGS.policy;
       try {
-        const value = await read({ source, name, classes: store.classes.names(), isEncrypted, blocksPublicPolicy, leaveOut });
+        const context = { source, name, classes: store.classes.names(), isEncrypted, blocksPublicPolicy, leaveOut };
+        const value = await read(context).catch(async (thrown: unknown) => {
+          if (isPolicy && thrown instanceof LeftOut) await this.#dropOutdatedGrants(undefined);
+          throw thrown;
+        });
+        const damage = value && harm?.(value, name);
+        if (isPolicy && damage !== undefined && this.#hasOwnObjects) await this.#dropOutdatedGrants(value);
         if (stored === QUOTA) await this.#quota(value, waitsForKeys);
         else if (stored === LIFECYCLE_SETTING && waitsForKeys) await this.#dropOutdatedRules(value);
         else if (stored !== undefined) {
           const apply = (now: Bucket): Promise<void> => store.buckets.configure(now, stored, value);
-          await this.#follow(stored, value, this.#bucket?.settings.get(stored), apply, value && harm?.(value, name));
+          await this.#follow(stored, value, this.#bucket?.settings.get(stored), apply, damage);
           if (stored === LIFECYCLE_SETTING && value === undefined && !this.request.dryRun && this.#bucket?.settings.has(stored) === true)
             leaveOut('the source has no lifecycle rules, but those of the bucket in this pool stay, and can expire the copied versions');
         }
@@ -299,7 +322,8 @@ export class BucketRun {
         blocksPublic ||= stored === ACCESS_SETTINGS.publicBlocks;
         // A server that does not know a request may call it invalid.
         if (stored === undefined && error instanceof Refusal && error.status === 400) continue;
-        if (isLast) tally.problem({ key: null, version: null, reason: `${title}: ${error.message}`, failed: !isLeftOut });
+        const note = isPolicy && this.#hasNarrowed ? '; the outdated grants of the earlier policy were removed here' : '';
+        if (isLast) tally.problem({ key: null, version: null, reason: `${title}: ${error.message}${note}`, failed: !isLeftOut });
       }
     }
   }

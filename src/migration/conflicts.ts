@@ -10,6 +10,7 @@ import { NULL_ID, type SourceVersion } from './listings.js';
 
 export const WRITTEN = 'a client has written this key in this pool, and its content stays';
 export const HIDDEN = 'a client or a lifecycle rule has deleted this key in this pool, and that delete marker hides it';
+export const RESTORED = 'a client has made an older version current in this pool; it stays, although the source has deleted it';
 const DELETED = 'a client or a lifecycle rule has deleted the newest copy of this key in this pool; --recopy brings the key back';
 
 /** Returns the rows whose versions are gone. */

@@ -16,7 +16,7 @@ import { ObjectError, type Bucket, type Metadata, type ObjectStore, type Owner }
 import { ABSENT_VERSION, versionIdText } from '../namespace/api/version-ids.js';
 import type { Arrival, ImportedVersions, VersionState } from '../objects/imports/imported-versions.js';
 import type { Origins } from '../objects/imports/origins.js';
-import { conflictOf, HIDDEN, lostOf, unrecorded, withoutRestored, WRITTEN } from './conflicts.js';
+import { conflictOf, HIDDEN, lostOf, RESTORED, unrecorded, withoutRestored, WRITTEN } from './conflicts.js';
 import { customerKeyNeeded, Download, explained, Incomplete, LeftOut, lockOfHeaders } from './download.js';
 import { compareHistories, digestsOf, isCopied, mutableOf, timeOf, type OwnVersion } from './history.js';
 import { KEY_VERSIONS_MAX, LARGE_BYTES_MIN, PAGE_ENTRIES } from './limits.js';
@@ -138,7 +138,13 @@ export class KeyCopier {
     if (this.#readsAcls && current?.isMarker === false && !tally.isExplained(key))
       await this.#attempt(key, current.id, () => this.#checkAcl(current));
     const replaced = appended.some(({ id }) => id === NULL_ID);
-    const stale = extra.filter((each) => isCopied(each) && !(replaced && each.listed.version === 0));
+    // A client has made this copy current by deleting the newer ones.
+    const restored = extra.find((each) => each === top && isCopied(each) && !recopies && conflictOf([], own, lost) !== undefined);
+    if (restored !== undefined) {
+      tally.problem({ key, version: null, reason: RESTORED, failed: false });
+      tally.explain(key);
+    }
+    const stale = extra.filter((each) => isCopied(each) && each !== restored && !(replaced && each.listed.version === 0));
     if (Math.max(there.length, own.length) >= KEY_VERSIONS_MAX)
       return tally.problem({ key, version: null, reason: `only its newest ${KEY_VERSIONS_MAX} versions are copied`, failed: false });
     // A key that has failed keeps what it has, because that may be its only content.

@@ -80,6 +80,38 @@ await t.test('a later run neither covers nor revives what a client has changed',
   t.equal(await read('plain', 'unlinked'), 'later');
 });
 
+await t.test('--delete keeps a version that a client has made current again', async (t) => {
+  const [good, bad] = ['good', 'bad'].map((body) => old.put('restored', 'a', body));
+  old.put('restored', 'other', 'one');
+  await run('restored');
+  await remove('restored', 'a', bad);
+  for (const id of [good, bad]) {
+    old.remove('restored', 'a', id);
+    const { code, problems } = await run('restored', '--delete');
+    t.strictSame([code, names(problems), await read('restored', 'a')], [10, ['restored/a'], 'good']);
+  }
+});
+
+await t.test('a grant that the source has withdrawn ends here too', async (t) => {
+  const Action = ['s3:GetObject', 's3:GetObjectTagging'];
+  const rule = (Effect: string, path: string) => ({ Effect, Principal: '*', Action, Resource: `arn:aws:s3:::narrowed/${path}` });
+  const after = async (...Statement: object[]) => {
+    old.quirk = ({ search }) =>
+      search === '?policy=' ? { status: 200, body: JSON.stringify({ Version: '2012-10-17', Statement }) } : undefined;
+    const { code } = await run('narrowed');
+    const { Policy = '' } = await client.send(new s3.GetBucketPolicyCommand({ Bucket: 'narrowed' }));
+    return [code, (JSON.parse(Policy) as { Statement: unknown }).Statement];
+  };
+  const [wide, same, denial] = [rule('Allow', 'a*'), rule('Allow', 'b'), rule('Deny', 'c')];
+  old.put('narrowed', 'a', 'one');
+  await after(wide, same, denial);
+  await client.send(new s3.PutObjectCommand({ Bucket: 'narrowed', Key: 'mine', Body: 'x' }));
+  Action.reverse();
+  t.strictSame(await after(wide, same, denial), [0, [wide, same, denial]], 'another order is no change');
+  t.strictSame(await after(rule('Allow', 'a/public'), same), [10, [same, denial]]);
+  t.strictSame(await after({ Unknown: true }), [10, [denial]]);
+});
+
 await t.test('the plain listing finds what the first listing has skipped or misplaced', async (t) => {
   for (const bucket of ['skips', 'plain-skips', 'stale']) for (const body of ['one', 'other']) old.put(bucket, 'a', body);
   old.quirk = ({ pathname, searchParams: query }, { body }) => {

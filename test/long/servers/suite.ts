@@ -260,5 +260,5 @@ export async function runSuite(t: Test, server: Server, { lacks = [] }: Traits =
   const theirs = ours.clientFor({ ...credentials }, { endpoint: backEnd, region, ...checksums });
   const address = (bucket: string): string => `s3://${bucket}?endpoint=${endpoint}&region=${region}&profile=${profile}`;
   for (const part of [migration, replication, backup])
-      await t.test(part.name, { timeout: 600_000 }, (t) => part(t, { server, ours, theirs, address, lacks }));
+    await t.test(part.name, { timeout: 600_000 }, (t) => part(t, { server, ours, theirs, address, lacks }));
 }
