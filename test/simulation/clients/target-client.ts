@@ -218,13 +218,18 @@ export class TargetClient extends Session {
     await this.#serve();
   }
 
-  /** Ends the outage, waits until nothing is queued, and compares the targets with the pool. */
-  async drain(): Promise<void> {
+  /** Ends the outage, and waits until nothing is queued. */
+  async #deliver(): Promise<void> {
     this.#downUntilMs = 0;
     const { outbox } = this.namespace;
     const isBusy = ({ name, scan }: TargetRow): boolean =>
       scan !== undefined || outbox.delivery.get(name)?.first !== outbox.delivery.get(name)?.next;
     while (outbox.delayed > 0 || outbox.targets().some(isBusy)) await must(this.world.process, 'it runs').clock.sleep(500);
+  }
+
+  /** Compares the targets with the pool, once they have received everything. */
+  async drain(): Promise<void> {
+    await this.#deliver();
     const firsts = [...new Map(this.#received.map((event) => [event.sequence, event])).values()];
     const received = ofKeys(firsts);
     expect(isDeepStrictEqual(received, ofKeys(this.#queuedAfter(0))), 'I4 prefix', `${this.name}: the events differ from the queued ones`);
@@ -266,6 +271,8 @@ export class TargetClient extends Session {
     for (const bucket of [this.#bucket(WATCHED), this.#bucket(COPIED)]) {
       for (const { key, version } of (await this.must(() => objects.versions.list(bucket, LISTING))).versions)
         await this.must(() => objects.delete(bucket, key, { version }));
+      // The removal of a current version has a row until the target has its delete marker.
+      await this.#deliver();
       const rows = must(this.world.process?.working, 'it is open').rows();
       expect(bucket.name === WATCHED || !has(rows, 'Z'), 'I10 stranded space', 'the row of a copy outlasts its version');
       await this.must(() => objects.buckets.delete(bucket));
