@@ -79,21 +79,22 @@ t.test('file data filled the disks', async (t) => {
   await noVoterRanOut(t, pool);
 });
 
-const growths: Record<string, (directory: string) => Promise<number>> = {
-  async 'extended attributes'(directory) {
+/** Each adds files to a directory until that is refused, and returns their number. Names of different rounds do not collide. */
+const growths: Record<string, (directory: string, round: number) => Promise<number>> = {
+  async 'extended attributes'(directory, round) {
     const value = 'v'.repeat(60_000);
     const lines = Array.from({ length: 30 }, (_, name) => `user.a${name}="${value}"\n`).join('');
     const dump = `${directory}/../../dump`;
     return untilFull(async (count) => {
-      await writeFile(`${directory}/${count}`, '');
-      await writeFile(dump, `# file: ${directory}/${count}\n${lines}`);
+      await writeFile(`${directory}/${round}-${count}`, '');
+      await writeFile(dump, `# file: ${directory}/${round}-${count}\n${lines}`);
       const { stderr } = await run('setfattr', [`--restore=${dump}`], { mayFail: true, limitMs: 600_000 });
       if (stderr !== '') throw Object.assign(new Error(stderr), stderr.includes('No space left') && { code: 'ENOSPC' });
     });
   },
-  async names(directory) {
+  async names(directory, round) {
     const long = 'n'.repeat(240);
-    const nameOf = (count: number): string => `${directory}/${(count * 7919) % 1_000_003}${long}`;
+    const nameOf = (count: number): string => `${directory}/${(count * 7919) % 1_000_003}-${round}${long}`;
     return untilFull((count) => (count % 100 === 0 ? writeFile(nameOf(count), '') : link(nameOf(count - (count % 100)), nameOf(count))));
   },
 };
@@ -103,9 +104,17 @@ for (const [what, grow] of Object.entries(growths))
     const pool = await mounted(t, 64 * MiB);
     await writeFile(pool.at('file'), Buffer.alloc(MiB, 'file'));
     await mkdir(pool.at('tree'));
-    t.ok((await grow(pool.at('tree'))) > 3, 'the index grew until it was refused');
-    t.equal((await statfs(pool.mountpoint)).bavail, 0, 'df shows a full pool');
-    t.match(await pool.status(), { free_bytes: 0, health: 'failing' }, 'so does status');
+    t.ok((await grow(pool.at('tree'), 0)) > 3, 'the index grew until it was refused');
+    // Some seconds after the last change the voters free their logs, and there is room again. A report of room must then be true.
+    const look = async () => ({ blocks: (await statfs(pool.mountpoint)).bavail, status: await pool.status() });
+    let seen = await look();
+    for (let round = 1; round < 10 && (seen.blocks > 0 || seen.status.health !== 'failing'); round++) {
+      await t.resolves(writeFile(pool.at(`tree/room${round}`), ''), 'the reported room exists');
+      await grow(pool.at('tree'), round);
+      seen = await look();
+    }
+    t.equal(seen.blocks, 0, 'df shows a full pool');
+    t.match(seen.status, { free_bytes: 0, health: 'failing' }, 'so does status');
     await pool.remount();
     await truncate(pool.at('file'), 0);
     t.match(await sh('rm -r "$1"', pool.at('tree')), { code: 0, stderr: /^$/ });
