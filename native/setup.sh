@@ -5,8 +5,8 @@
 # Usage: setup.sh [GROUP..]
 # Each group adds the programs for one purpose:
 #   test      "npm test"
-#   long      all long tests; single ones need service, backup, clients, servers, shells, postgres, samba or programs
-#   bench     the benchmarks; s3, backup and cluster are for single ones, and cluster also for the cluster's demo
+#   long      all long tests; single ones need service, backup, clients, servers, shells, postgres, samba, rotating or programs
+#   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's demo
 #   package   "npm run package"
 set -eu
 cd "$(dirname "$0")/.."
@@ -81,6 +81,10 @@ fi
 if wants backup; then
   command -v rsync >/dev/null 2>&1 || need rsync 'a program that the benchmark compares Ostraka with'
   PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 "sets up the benchmark's network" iproute
+fi
+if wants long bench rotating; then
+  pkg-config --exists fuse3 2>/dev/null || need 'libfuse3-dev pkg-config' "builds the benchmarks' model of a rotating disk"
+  command -v getfattr >/dev/null 2>&1 || need attr 'reads the counters of that model'
 fi
 if wants bench; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'a file system that the benchmark compares Ostraka with'

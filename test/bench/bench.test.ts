@@ -114,6 +114,20 @@ t.test('a run of everything', { skip: longOnly || noRoot }, async (t) => {
   t.same(await leftovers(folder), []);
 });
 
+t.test('rotating disks count their work', { skip: longOnly || noRoot }, async (t) => {
+  const folder = await place(t);
+  const { code, stdout, stderr } = await bench(folder, '--rotating', '--subjects', 'ostraka', '--only', 'read_8');
+  t.equal(code, 0, stderr.slice(-3000));
+  const [written, read] = (await reportOf(folder)).samples.map(({ disks = [] }) => disks);
+  const mebibytes = (disks: typeof read, field: 'readBytes' | 'writtenBytes'): number =>
+    (disks ?? []).reduce((sum, disk) => sum + disk[field], 0) / 1024 ** 2;
+  t.ok(written?.length === 6 && written.every(({ seeks, flushes }) => seeks > 0 && flushes > 0));
+  t.ok(mebibytes(written, 'writtenBytes') >= 36, 'eight files of 3 MiB, and their parity');
+  t.ok(mebibytes(read, 'readBytes') >= 24);
+  t.match(stdout, /^\| 8 readers: ostraka +\|/m);
+  t.same(await leftovers(folder), []);
+});
+
 t.test('a step that fails', { skip: noRoot }, async (t) => {
   const folder = await place(t);
   const small = join(folder, 'small');

@@ -12,7 +12,7 @@ import { buildClient } from './workloads/client.js';
 import { Janitor } from '../support/janitor.js';
 import { measureGroup, peakBytes, type Sample } from './measure-group.js';
 import { picture } from './reports/picture.js';
-import { figuresTable, processorTable, REPORT_FORMAT, type Report } from './reports/report.js';
+import { disksTable, figuresTable, processorTable, REPORT_FORMAT, type Report } from './reports/report.js';
 import { makeSubject, subjectNames } from './subjects/all.js';
 import type { Subject } from './subjects/subject.js';
 import { makeTree } from './workloads/tree-input.js';
@@ -31,7 +31,8 @@ const HELP = `npm run bench -- [options]
   --picture FILE       ratios as an SVG
   --from FILE          measure nothing: tables and picture of an earlier run's JSON
   --folders            disks are folders, not loop devices
-  --images FOLDER      where disks' images are made, default /var/tmp
+  --rotating           disks are models of rotating disks, and count their work. The default group is then "streams"
+  --images FOLDER      where disks' images are made, default /var/tmp, with --rotating /dev/shm
 `;
 
 const { values: options } = parseArgs({
@@ -49,7 +50,8 @@ const { values: options } = parseArgs({
     picture: { type: 'string' },
     from: { type: 'string' },
     folders: { type: 'boolean', default: false },
-    images: { type: 'string', default: '/var/tmp' },
+    rotating: { type: 'boolean', default: false },
+    images: { type: 'string' },
     help: { type: 'boolean', default: false },
   },
 });
@@ -65,8 +67,8 @@ function say(line: string): void {
 
 /** Groups with the steps that were asked for, and those that these need. */
 function chosenGroups(): Group[] {
-  if (options.only === undefined) return groups.filter(({ losesDisks }) => losesDisks !== true || options.degraded);
-  const asked = new Set(options.only.split(','));
+  const usual = groups.filter(({ name, losesDisks }) => losesDisks !== true && (name === 'streams' || !options.rotating));
+  const asked = new Set(options.only?.split(',') ?? usual.map(({ name }) => name));
   if (options.degraded) asked.add('degraded');
   const known = new Set(groups.flatMap(({ name, steps }) => [name, ...steps.map(({ figure }) => figure)]));
   for (const word of asked) if (!known.has(word)) throw new Error(`no such group or figure: ${word} (there are ${[...known].join(', ')})`);
@@ -138,6 +140,7 @@ class Runner {
         images: join(this.#images, `s${i}`),
         diskBytes: DISK_BYTES,
         folders: options.folders,
+        rotating: options.rotating,
       };
       await mkdir(site.root);
       const subject = makeSubject(word, site);
@@ -194,7 +197,7 @@ async function save(path: string, text: string): Promise<void> {
 
 async function show(report: Report): Promise<void> {
   if (options.picture !== undefined) await save(options.picture, picture(report));
-  process.stdout.write(`${figuresTable(report)}\n${processorTable(report)}`);
+  process.stdout.write(`${figuresTable(report)}\n${processorTable(report)}${disksTable(report)}`);
   for (const { name, why } of report.leftOut) process.stdout.write(`left out: ${name}: ${why}\n`);
 }
 
@@ -202,8 +205,9 @@ async function main(): Promise<void> {
   if (options.help) return void process.stdout.write(HELP);
   if (options.from !== undefined) return show(JSON.parse(await readFile(options.from, 'utf8')) as Report);
   if (process.geteuid?.() !== 0) throw new Error('the benchmark drops caches, mounts and uses loop devices: it needs root');
+  if (options.rotating && options.folders) throw new Error('--rotating needs loop devices, so it cannot be used with --folders');
   const chosen = chosenGroups();
-  const images = await mkdtemp(join(options.images, 'ostraka-bench-images-'));
+  const images = await mkdtemp(join(options.images ?? (options.rotating ? '/dev/shm' : '/var/tmp'), 'ostraka-bench-images-'));
   const root = await mkdtemp(join(tmpdir(), 'ostraka-bench-'));
   const janitor = new Janitor();
   janitor.watch(root, images);

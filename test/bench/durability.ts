@@ -2,17 +2,28 @@
  * `npm run bench:durability [-- --quick] [--heal-only]` measures the 99th percentile latency of 4 KiB reads that reach the daemon and of
  * creating a 4 KiB file, alternately with and without a scrub. It also compares the rebuild rate of a lost disk with the write rate of one
  * disk (heal.ts). The pool uses six directories on one real disk, and the figures are printed and written to bench-results/durability.json.
+ *
+ * With `--rotating [--checkout DIRECTORY]` it measures scrub, heal and drain on an aged pool instead (aged-pool.ts).
  */
 import { mkdir, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
-import { TestPool } from '../support/pool.js';
+import { TestPool, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { agedPoolTable, measureAgedPool } from './aged-pool.js';
 import { healRounds, medianOf } from './heal.js';
+import { withTeardown } from './subjects/teardown.js';
 import { load, percentile, type Sample } from './workloads/user.js';
 
-const { values } = parseArgs({ options: { quick: { type: 'boolean', default: false }, 'heal-only': { type: 'boolean', default: false } } });
+const { values } = parseArgs({
+  options: {
+    quick: { type: 'boolean', default: false },
+    'heal-only': { type: 'boolean', default: false },
+    rotating: { type: 'boolean', default: false },
+    checkout: { type: 'string' },
+  },
+});
 const MiB = 1024 ** 2;
 const bigMiB = values.quick ? 512 : 2048;
 const turns = values['heal-only'] ? 0 : values.quick ? 3 : 6;
@@ -22,8 +33,8 @@ async function dataOf(pool: TestPool, verb: string): Promise<{ state: string; do
   return (JSON.parse(stdout) as { job: { state: string; done_bytes: number } }).job;
 }
 
-async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
-  const pool = await TestPool.create({ teardown: (action) => void teardowns.push(action) });
+async function onDirectories(t: Teardown): Promise<object> {
+  const pool = await TestPool.create(t);
   await pool.mount();
   await run('dd', ['if=/dev/urandom', `of=${pool.at('big')}`, 'bs=1M', `count=${bigMiB}`, 'conv=fsync', 'status=none'], {
     limitMs: 600_000,
@@ -80,15 +91,17 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
         medianOf(heals, ({ wholeSeconds }) => wholeSeconds),
       ),
   );
-  const results = join(packageRoot, 'bench-results');
-  await mkdir(results, { recursive: true });
-  const report = { when: new Date().toISOString(), bigMiB, turns, p99, samples: without.readMs.length, idleSeconds, heals };
-  await writeFile(join(results, 'durability.json'), JSON.stringify(report, null, 1) + '\n');
+  return { turns, p99, samples: without.readMs.length, idleSeconds, heals };
 }
 
-const teardowns: (() => Promise<void> | void)[] = [];
-try {
-  await main(teardowns);
-} finally {
-  for (const teardown of teardowns) await teardown();
+async function onRotatingDisks(t: Teardown): Promise<object> {
+  const program = values.checkout === undefined ? undefined : resolve(values.checkout, 'dist/src/cli/main.js');
+  const jobs = await measureAgedPool(t, bigMiB, program);
+  process.stdout.write(agedPoolTable(jobs));
+  return { jobs };
 }
+
+const report = { when: new Date().toISOString(), bigMiB, ...(await withTeardown(values.rotating ? onRotatingDisks : onDirectories)) };
+const results = join(packageRoot, 'bench-results');
+await mkdir(results, { recursive: true });
+await writeFile(join(results, 'durability.json'), JSON.stringify(report, null, 1) + '\n');

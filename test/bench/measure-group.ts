@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { sleep } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { measure, type Measurement } from './workloads/client.js';
+import { countsSince, type DiskCounts } from './subjects/rotating.js';
 import type { Subject } from './subjects/subject.js';
 import type { Tree } from './workloads/tree-input.js';
 import { dropKernelCaches, freshFolder, valueOf, type Bench, type Group, type Sizes, type Step } from './workloads/workloads.js';
@@ -26,6 +27,8 @@ export interface Sample {
   /** It ran into the limit and did so much. */
   readonly partial?: string;
   readonly error?: string;
+  /** What each rotating disk did, from the step's last cold start until the daemons were at rest. */
+  readonly disks?: readonly DiskCounts[];
 }
 
 export interface Conditions {
@@ -80,7 +83,15 @@ export async function rest(pids: readonly number[], leastMs: number): Promise<vo
 }
 
 async function measureStep(step: Step, bench: Bench, conditions: Conditions): Promise<Omit<Sample, 'subject' | 'round' | 'figure'>> {
-  const found = await step.run(bench);
+  const counts = async (): Promise<DiskCounts[]> => (await bench.subject.diskCounts?.()) ?? [];
+  let before = await counts();
+  const found = await step.run({
+    ...bench,
+    cold: async () => {
+      await bench.cold();
+      before = await counts();
+    },
+  });
   const pids = await bench.subject.pids();
   const atEnd = await processorSeconds(pids);
   if (step.settles === true) await rest(pids, bench.sizes.restMs);
@@ -88,7 +99,8 @@ async function measureStep(step: Step, bench: Bench, conditions: Conditions): Pr
   const { seconds, clientSeconds, daemonSeconds, asked } = found;
   const operations = step.operations?.(bench) ?? found.operations;
   const cut = found.operations < asked && seconds > conditions.limitSeconds * 0.95;
-  const sample = { value: valueOf(step, found), operations, seconds, clientSeconds, daemonSeconds, afterSeconds };
+  const disks = before.length === 0 ? {} : { disks: countsSince(before, await counts()) };
+  const sample = { value: valueOf(step, found), operations, seconds, clientSeconds, daemonSeconds, afterSeconds, ...disks };
   return cut ? { ...sample, partial: `${found.operations} of ${asked}` } : sample;
 }
 

@@ -11,6 +11,7 @@ import { compare, rounded, tablesOf } from './s3/rates.js';
 import { clientOf, SERVER_NAMES, serverNamed, type Running } from './s3/servers.js';
 import { measureWebhook } from './s3/webhook.js';
 import { measureMemory, measurePages, ROWS } from './s3/workloads.js';
+import { RotatingDisks } from './subjects/rotating-pool.js';
 import { withTeardown } from './subjects/teardown.js';
 
 const MiB = 1024 ** 2;
@@ -39,11 +40,15 @@ const options = new Command('npm run bench:s3 --')
   .option('--keys <N>', 'keys in the largest bucket whose pages are timed', within(1000, 1_000_000), 100_000)
   .option('--put-mib <N>', 'the size of the single PUT whose memory is measured', within(1, 5120), 5120)
   .option('--parallel-mib <N>', 'the size of each of the 64 parallel PUTs', within(1, 1024), 64)
+  .option('--rotating', 'compare the rates on models of rotating disks, and count the work of those')
   .option('--json <FILE>', 'where to write the results', join(packageRoot, 'bench-results', 's3.json'))
   .parse()
   .opts<
     Record<'only' | 'servers' | 'rows', string[]> &
-      Record<'rounds' | 'small' | 'large' | 'largeConnections' | 'keys' | 'putMib' | 'parallelMib', number> & { json: string }
+      Record<'rounds' | 'small' | 'large' | 'largeConnections' | 'keys' | 'putMib' | 'parallelMib', number> & {
+        json: string;
+        rotating?: boolean;
+      }
   >();
 
 const report: Record<string, unknown> = { options };
@@ -55,8 +60,13 @@ async function rates(t: Teardown): Promise<unknown> {
   const servers = new Map<string, Running>();
   for (const name of options.servers) {
     const server = serverNamed(name);
-    if (server?.lacking() === false) servers.set(name, await server.start(t));
-    else note(`${name} is skipped: ${server?.lacking()}`);
+    if (server?.lacking() !== false) {
+      note(`${name} is skipped: ${server?.lacking()}`);
+      continue;
+    }
+    const disks = options.rotating === true ? new RotatingDisks(t) : undefined;
+    const running = await server.start(t, disks?.attach);
+    servers.set(name, disks === undefined ? running : { ...running, diskCounts: () => disks.counts() });
   }
   const comparison = await compare(servers, options);
   for (const table of tablesOf(servers, comparison)) process.stdout.write(`\n${table}\n`);

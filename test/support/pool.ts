@@ -54,6 +54,8 @@ export interface PoolOptions {
   /** Makes each disk a loop device with its own file system. Gives one size for all disks, or a size for each. */
   readonly loopBytes?: number | readonly number[];
   readonly fileSystem?: FileSystem;
+  /** Runs when the disks' directories exist, before `ostraka init`. */
+  readonly prepare?: ((pool: TestPool) => Promise<void>) | undefined;
   /** Creates only the disks, without running `ostraka init`. */
   readonly raw?: boolean;
   /** Encrypts the pool with `keyFile`. Its definition remembers that file, so commands need no `--key-file`. */
@@ -117,6 +119,7 @@ export class TestPool {
       const bytes = typeof options.loopBytes === 'object' ? options.loopBytes[i] : options.loopBytes;
       if (bytes !== undefined) await pool.attach(i, bytes, options.fileSystem ?? 'ext4');
     }
+    await options.prepare?.(pool);
     if (options.encrypt === true) await writeFile(pool.keyFile, randomBytes(256), { mode: 0o600 });
     const encryption = options.encrypt === true ? ['--encrypt', '--key-file', pool.keyFile, '--remember-key-file'] : [];
     if (options.raw !== true) await pool.init([...encryption, ...(options.initArguments ?? [])]);

@@ -47,6 +47,7 @@ const NEEDS = {
   servers: /^test\/long\/servers\//,
   shells: /'zsh'|\bzsh:/,
   postgres: /\bpostgresql\b/,
+  rotating: /'--rotating'/,
   samba: /\bsmbclient\b/,
   programs: /\b(bindfs|borg|s3fs|vim)\b/,
 };

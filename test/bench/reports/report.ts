@@ -1,6 +1,10 @@
 /** Defines the report of a run (bench-results/*.json), computes its medians and ratios, and formats its tables. */
 import type { Sample } from '../measure-group.js';
+import { countsTable } from '../subjects/rotating.js';
 import { stepsByFigure } from '../workloads/workloads.js';
+import { markdownTable } from './markdown.js';
+
+export { markdownTable };
 
 /** Goes up when a field changes its meaning. */
 export const REPORT_FORMAT = 1;
@@ -87,15 +91,6 @@ function showSpread(report: Report, subject: string, figure: string): string {
   return `${cut ? '~' : ''}${show(middle)}${spread}`;
 }
 
-/** A table in Markdown, padded so that it can be read as it is. */
-export function markdownTable(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const widths = head.map((_, column) => Math.max(...[head, ...rows].map((row) => (row[column] ?? '').length)));
-  const line = (row: readonly string[]): string =>
-    `| ${row.map((cell, i) => (i === 0 ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0))).join(' | ')} |\n`;
-  const rule = `| ${widths.map((width, i) => (i === 0 ? '-'.repeat(width) : `${'-'.repeat(width - 1)}:`)).join(' | ')} |\n`;
-  return line(head) + rule + rows.map(line).join('');
-}
-
 /** Figures by subject, and the ratios of the first subject to bindfs and to the null file system. */
 export function figuresTable(report: Report): string {
   const names = report.subjects.map(({ name }) => name);
@@ -124,4 +119,15 @@ export function processorTable(report: Report): string {
     return [`${step?.label ?? figure}: ${per}`, ...names.map((name) => show(daemonMicrosecondsOf(report, name, figure)))];
   });
   return markdownTable(['daemons, processor µs', ...names], rows);
+}
+
+/** What the rotating disks have done in each step. It is empty for other disks. */
+export function disksTable(report: Report): string {
+  const rows = figuresOf(report).flatMap((figure) =>
+    report.subjects.flatMap(({ name }) => {
+      const disks = report.samples.flatMap((sample) => (sample.subject === name && sample.figure === figure ? (sample.disks ?? []) : []));
+      return disks.length === 0 ? [] : [[`${stepsByFigure.get(figure)?.label ?? figure}: ${name}`, disks] as const];
+    }),
+  );
+  return rows.length === 0 ? '' : `\n${countsTable(rows)}`;
 }

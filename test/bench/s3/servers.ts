@@ -5,9 +5,10 @@ import { once } from 'node:events';
 import { mkdir, open, readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join, resolve } from 'node:path';
-import { mainProgram, TestPool, until, type Teardown } from '../../support/pool.js';
+import { mainProgram, TestPool, until, type PoolOptions, type Teardown } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program } from '../../support/s3-programs.js';
+import type { DiskCounts } from '../subjects/rotating.js';
 import { BenchClient } from './client.js';
 import { ProcessorMeter } from './usage.js';
 
@@ -20,12 +21,14 @@ const PORTS = 9;
 export interface Running {
   readonly client: BenchClient;
   readonly meter: ProcessorMeter;
+  /** What each of its rotating disks has done so far. */
+  readonly diskCounts?: () => Promise<DiskCounts[]>;
 }
 
 interface Server {
   /** Returns why the server cannot run here, or false. */
   lacking(): string | false;
-  start(t: Teardown): Promise<Running>;
+  start(t: Teardown, prepare?: PoolOptions['prepare']): Promise<Running>;
 }
 
 export const clientOf = ({ endpoint, credentials }: S3Pool): BenchClient => new BenchClient(Number(new URL(endpoint).port), credentials);
@@ -60,8 +63,8 @@ export class Peer {
     readonly port: number,
   ) {}
 
-  static async create(t: Teardown): Promise<Peer> {
-    return new Peer(t, await TestPool.create(t, { raw: true }), await freePorts());
+  static async create(t: Teardown, prepare?: PoolOptions['prepare']): Promise<Peer> {
+    return new Peer(t, await TestPool.create(t, { raw: true, prepare }), await freePorts());
   }
 
   async spawn(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<void> {
@@ -114,8 +117,8 @@ const running = async (peer: Peer): Promise<Running> => ({ client: await peer.cl
 
 const ostraka = (program: string): Server => ({
   lacking: () => false,
-  async start(t) {
-    const s3 = await S3Pool.create(t, { mounted: false, program });
+  async start(t, prepare) {
+    const s3 = await S3Pool.create(t, { mounted: false, program, prepare });
     const client = clientOf(s3);
     await client.createBucket(BUCKET);
     return { client, meter: new ProcessorMeter(s3.pool.root, await s3.pool.pid()) };
@@ -124,8 +127,8 @@ const ostraka = (program: string): Server => ({
 
 const minio: Server = {
   lacking: () => lacksS3Program('minio'),
-  async start(t) {
-    const peer = await Peer.create(t);
+  async start(t, prepare) {
+    const peer = await Peer.create(t, prepare);
     await peer.spawnMinio(join(peer.place.root, 'disk{0...5}'), { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' });
     return running(peer);
   },
@@ -133,8 +136,8 @@ const minio: Server = {
 
 const seaweedfs: Server = {
   lacking: () => lacksS3Program('weed'),
-  async start(t) {
-    const peer = await Peer.create(t);
+  async start(t, prepare) {
+    const peer = await Peer.create(t, prepare);
     const { port, place, credentials } = peer;
     const at = (name: string): string => join(place.root, name);
     const keys = [{ accessKey: credentials.accessKeyId, secretKey: credentials.secretAccessKey }];

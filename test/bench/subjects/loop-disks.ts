@@ -6,6 +6,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { run } from '../../support/run.js';
+import { setRotational, startModel } from './rotating.js';
 import { unmount, type Site } from './subject.js';
 
 export class LoopDisks {
@@ -14,6 +15,8 @@ export class LoopDisks {
   readonly devices: (string | undefined)[] = [];
   /** Where file systems on them are mounted, or the folders. */
   readonly folders: string[] = [];
+  /** The files behind the loop devices of rotating disks. */
+  readonly #models: string[] = [];
 
   constructor(site: Site) {
     this.#site = site;
@@ -26,6 +29,12 @@ export class LoopDisks {
       const image = join(this.#site.images, `disk${i}.img`);
       await rm(image, { force: true });
       await run('truncate', ['-s', String(this.#site.diskBytes), image]);
+      if (this.#site.rotating === true) {
+        this.#models.push(await startModel(image));
+        this.devices.push((await run('losetup', ['-f', '--show', '--direct-io=on', must(this.#models[i], 'pushed above')])).stdout.trim());
+        await setRotational(this.device(i), true);
+        continue;
+      }
       // A file system without direct I/O, such as tmpfs of old, holds images as well.
       const direct = await run('losetup', ['-f', '--show', '--direct-io=on', image], { mayFail: true });
       const { stdout } = direct.code === 0 ? direct : await run('losetup', ['-f', '--show', image]);
@@ -59,7 +68,14 @@ export class LoopDisks {
     const folder = this.folders[i];
     if (folder !== undefined && !this.#site.folders) await unmount(folder);
     if (folder !== undefined && this.#site.folders) await run('mv', [folder, `${folder}.gone`]);
-    if (this.devices[i] !== undefined) await run('losetup', ['-d', this.device(i)]);
+    await this.#release(i);
+  }
+
+  async #release(i: number): Promise<void> {
+    const device = this.devices[i];
+    if (device === undefined) return;
+    if (this.#site.rotating === true) await setRotational(device, false);
+    await run('losetup', ['-d', device]);
     this.devices[i] = undefined;
   }
 
@@ -71,7 +87,9 @@ export class LoopDisks {
 
   async detach(): Promise<void> {
     for (const folder of this.folders.splice(0)) if (!this.#site.folders) await unmount(folder);
-    for (const device of this.devices.splice(0)) if (device !== undefined) await run('losetup', ['-d', device], { mayFail: true });
+    for (const i of this.devices.keys()) await this.#release(i).catch(String);
+    this.devices.length = 0;
+    for (const model of this.#models.splice(0)) await unmount(model);
     await rm(this.#site.images, { recursive: true, force: true });
   }
 }

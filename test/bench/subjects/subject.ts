@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { pidsOf } from '../../support/janitor.js';
 import { sleep, until } from '../../support/pool.js';
 import { kill, run } from '../../support/run.js';
+import { countsIn, type DiskCounts } from './rotating.js';
 
 /** In the environment of every process that belongs to a subject: that subject's folder. */
 const MARK = 'OSTRAKA_BENCH_SUBJECT';
@@ -21,6 +22,8 @@ export interface Site {
   readonly diskBytes: number;
   /** Disks are plain folders: no loop devices. */
   readonly folders: boolean;
+  /** Each loop device lies on the model of a rotating disk. */
+  readonly rotating?: boolean;
 }
 
 export interface Subject {
@@ -46,6 +49,8 @@ export interface Subject {
   loseTwoDisks?(): Promise<void>;
   /** Ids of its processes. */
   pids(): Promise<number[]>;
+  /** What each of its rotating disks has done so far. */
+  diskCounts?(): Promise<DiskCounts[]>;
 }
 
 /** Why a subject cannot be measured: one of its programs is not there. */
@@ -92,6 +97,10 @@ export abstract class MountedSubject implements Subject {
 
   pids(): Promise<number[]> {
     return pidsOf([this.site.root]);
+  }
+
+  diskCounts(): Promise<DiskCounts[]> {
+    return countsIn(this.site.images);
   }
 
   protected get environment(): NodeJS.ProcessEnv {

@@ -133,34 +133,56 @@ void closeOrFail(int fd) {
   if (close(fd) != 0) fail("close");
 }
 
-void bigWrite(const std::string &path, long mebibytes) {
-  makeBase();
-  begin(mebibytes);
+/** Writes a file in steps of a MiB, and syncs it. `first` is the number of its first MiB of content. */
+void writeFile(const std::string &path, long mebibytes, long first) {
   int fd = openOrFail(path, O_WRONLY | O_CREAT | O_TRUNC);
-  for (long i = 0; i < mebibytes && !late(); i++, done++) writeAll(fd, mebibyte(i), kMiB);
+  for (long i = 0; i < mebibytes && !late(); i++, done++) writeAll(fd, mebibyte(first + i), kMiB);
   syncOrFail(fd);
   closeOrFail(fd);
-  bytesDone = done * long(kMiB);
 }
 
-void bigRead(const std::string &path, long mebibytes, bool check) {
-  makeBase();
+void readFile(const std::string &path, long mebibytes, long first, bool check) {
   std::vector<unsigned char> buffer(kMiB);
-  begin(mebibytes);
   int fd = openOrFail(path, O_RDONLY);
-  while (!late()) {
+  long bytes = 0;
+  for (long i = 0; !late(); i++, done++) {
     size_t got = 0;
     ssize_t n = 1;
     while (got < kMiB && (n = read(fd, &buffer[got], kMiB - got)) > 0) got += size_t(n);
     if (n < 0) fail("read " + path);
     if (got == 0) break;
-    if (check && (memcmp(&buffer[0], mebibyte(done), kKiB4) != 0 || memcmp(&buffer[got - kKiB4], mebibyte(done) + got - kKiB4, kKiB4) != 0))
-      wrong("wrong content in MiB " + std::to_string(done) + " of " + path);
-    bytesDone += long(got);
-    done++;
+    const unsigned char *want = mebibyte(first + i);
+    if (check && (memcmp(&buffer[0], want, kKiB4) != 0 || memcmp(&buffer[got - kKiB4], want + got - kKiB4, kKiB4) != 0))
+      wrong("wrong content in MiB " + std::to_string(i) + " of " + path);
+    bytes += long(got);
   }
   closeOrFail(fd);
-  if (!late() && bytesDone != mebibytes * long(kMiB)) wrong("short file: " + std::to_string(bytesDone) + " bytes");
+  if (!late() && bytes != mebibytes * long(kMiB)) wrong("short file: " + std::to_string(bytes) + " bytes");
+}
+
+/** Large files of one size, whose names are a prefix and a number, and the threads that work on them. */
+struct Streams {
+  std::string prefix;
+  long count, mebibytes, threads;
+  std::string path(long file) const { return prefix + std::to_string(file); }
+};
+
+/** Writes one set of files and reads another at the same time. Each thread takes the next file of its set. */
+void streams(const Streams &written, const Streams &read, bool check) {
+  makeBase();
+  std::atomic<long> nextWritten{0}, nextRead{0};
+  begin(written.count * written.mebibytes + read.count * read.mebibytes);
+  std::vector<std::thread> threads;
+  for (long t = 0; t < written.threads; t++)
+    threads.emplace_back([&] {
+      for (long i; (i = nextWritten++) < written.count;) writeFile(written.path(i), written.mebibytes, i * written.mebibytes);
+    });
+  for (long t = 0; t < read.threads; t++)
+    threads.emplace_back([&] {
+      for (long i; (i = nextRead++) < read.count;) readFile(read.path(i), read.mebibytes, i * read.mebibytes, check);
+    });
+  for (auto &thread : threads) thread.join();
+  bytesDone = done * long(kMiB);
 }
 
 /**
@@ -384,11 +406,16 @@ void run(Arguments a) {
     long from = a.number(), count = a.number(), spread = a.number();
     return Files(path, from, count, spread);
   };
-  if (workload == "write") {
-    bigWrite(path, a.number());
-  } else if (workload == "read") {
+  if (workload == "write" || workload == "read") {
     long mebibytes = a.number();
-    bigRead(path, mebibytes, a.number() != 0);
+    makeBase();
+    begin(mebibytes);
+    if (workload == "write") writeFile(path, mebibytes, 0);
+    else readFile(path, mebibytes, 0, a.number() != 0);
+    bytesDone = done * long(kMiB);
+  } else if (workload == "streams") {
+    const Streams written{path, a.number(), a.number(), a.number()}, read{a.text(), a.number(), a.number(), a.number()};
+    streams(written, read, a.number() != 0);
   } else if (workload == "create") {
     createFiles(files());
   } else if (workload == "stat") {

@@ -107,6 +107,55 @@ const big: Group = {
   ],
 };
 
+/** Few streams share eight files, so that their rows differ only in concurrency. Together the files are as large as the big file. */
+function streamFiles(bench: Bench, writers: number, threads = writers): (string | number)[] {
+  const files = Math.max(8, writers);
+  return [join(bench.folder, `by${writers}-`), files, Math.ceil(bench.sizes.bigMiB / files), threads];
+}
+
+const NO_FILES = ['-', 0, 0, 0];
+const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
+
+const writeStreams = (writers: number): Step => ({
+  figure: `write_${writers}`,
+  label: counted(writers, 'writer'),
+  unit: 'MB/s',
+  settles: true,
+  run: (bench) => bench.client('streams', ...streamFiles(bench, writers), ...NO_FILES, 0),
+});
+
+const readStreams = (readers: number, writers = readers): Step => ({
+  figure: readers === writers ? `read_${readers}` : `read_${readers}_of_${writers}`,
+  label: counted(readers, 'reader') + (readers === writers ? '' : `, files of ${writers} writers`),
+  unit: 'MB/s',
+  needs: `write_${writers}`,
+  run: async (bench) => {
+    await bench.cold();
+    return bench.client('streams', ...NO_FILES, ...streamFiles(bench, writers, readers), check(bench));
+  },
+});
+
+const streams: Group = {
+  name: 'streams',
+  fills: true,
+  steps: [
+    ...[1, 8, 32].flatMap((count) => [writeStreams(count), readStreams(count)]),
+    readStreams(1, 8),
+    {
+      figure: 'read_write_4',
+      label: '4 readers beside 4 writers',
+      unit: 'MB/s',
+      needs: 'write_8',
+      settles: true,
+      run: async (bench) => {
+        await bench.cold();
+        const four = (prefix: string): (string | number)[] => [join(bench.folder, prefix), 4, Math.ceil(bench.sizes.bigMiB / 8), 4];
+        return bench.client('streams', ...four('beside-'), ...four('by8-'), check(bench));
+      },
+    },
+  ],
+};
+
 const small: Group = {
   name: 'small',
   steps: [
@@ -356,7 +405,7 @@ const degraded: Group = {
   ],
 };
 
-export const groups: readonly Group[] = [big, small, fsync, tree, random, names, degraded];
+export const groups: readonly Group[] = [big, streams, small, fsync, tree, random, names, degraded];
 
 export const stepsByFigure: ReadonlyMap<string, Step> = new Map(groups.flatMap(({ steps }) => steps.map((step) => [step.figure, step])));
 
