@@ -30,9 +30,9 @@ export const CONVERT_SHARE = 0.1;
 export const CONVERT_IDLE_PASSES_MAX = 2;
 /**
  * A rebuild starts a background flush when this much is unsynced, and waits only if the previous flush is still running. A crash therefore
- * loses little work, and the disks stay busy.
+ * loses about a second of a rotating disk's work, and the disks stay busy.
  */
-export const REBUILT_UNSYNCED_BYTES_MAX = 64 * MiB;
+export const REBUILT_UNSYNCED_BYTES_MAX = 192 * MiB;
 /** The most passes of one drain. The second finds blobs that had no row yet during the first; only failed moves need more. */
 export const DRAIN_PASSES_MAX = 8;
 /** How long a drain that has moved everything waits for the collector, which readers may keep from freeing the old places. */
@@ -41,8 +41,8 @@ export const DRAIN_SETTLE_MS = 60_000;
 export const REBALANCE_TOLERANCE = 0.05;
 /** The most passes of one rebalance over all blobs. The first does nearly all of the work. */
 export const REBALANCE_PASSES_MAX = 4;
-/** The disks that scrub reads concurrently. Verification keeps up with about this many. */
-export const SCRUB_DISKS_IN_FLIGHT_MAX = 4;
+/** The disks that scrub reads concurrently. Verification keeps up with about this many rotating ones. */
+export const SCRUB_DISKS_IN_FLIGHT_MAX = 12;
 /** The size of one page of the bitmap in which scrub marks the blobs that it saw on a disk. A page covers 2,048 consecutive blobs. */
 export const SCRUB_PAGE_BYTES = 256;
 /** The most pages for one disk: 8 million blobs in 1 MiB. Scrub rereads the record headers of blobs that do not fit. */

@@ -27,6 +27,10 @@ export const DISK_RESERVE_BYTES_MIN = 64 * MiB;
 export const SCAN_READ_BYTES_MAX = 1 * MiB;
 /** A scan verifies small records in ranges of this size, one range ahead of its caller. Scrub paces itself in such steps. */
 export const SCAN_RANGE_BYTES = 2 * MiB;
+/** A record of this size is verified by itself. */
+export const SCAN_LARGE_BYTES = SCAN_RANGE_BYTES / 4;
+/** A scan returns to ranges after this many smaller records in a row. Single packs lie between large records everywhere. */
+export const SCAN_SMALL_IN_ROW = 4;
 /** The number of large records that a scan verifies at once: enough to keep the disk's queue from running empty. */
 export const SCAN_VERIFIES_IN_FLIGHT_MAX = 4;
 /** The shortest wait before a read is hedged. It is longer than a disk seek, and too short for a user to notice. */

@@ -49,8 +49,9 @@ class RemakeJob::SourceTask : public Task {
     return 0;
   }
 
-  // Smaller records are left to the kernel, which reads their neighbours ahead.
-  static constexpr size_t kDirectBytesMin = 1024 * 1024;
+  // Smaller records are left to the kernel, which reads their neighbours ahead. Among larger ones it would read megabytes that are not
+  // wanted, far ahead of the direct reads, and a rotating disk would seek between the two.
+  static constexpr size_t kDirectBytesMin = 128 * 1024;
   static constexpr size_t kChunkBytes = 256 * 1024;
   RemakeJob& job_;
   const size_t index_;

@@ -98,7 +98,7 @@ async function regroup(pool: Pool, request: { readonly group: string; readonly d
   const disks = [...new Set(found)];
   await members.regroup(disks, group);
   // Shards that had no disk in their group may have one now.
-  pool.services?.disksRegrouped();
+  pool.services?.roomMayExist();
   return { group: group || null, disks, converting: await startConversion(pool) };
 }
 

@@ -172,8 +172,10 @@ export class Drain implements JobKind {
       // The operator may have cancelled the drain of a disk.
       const disks = this.draining();
       if (disks.size === 0) return;
-      for (const { location: found } of blobs) {
-        if (!found.shards.some(({ disk }) => disks.has(disk))) continue;
+      for (const found of inDiskOrder(
+        blobs.map(({ location }) => location),
+        disks,
+      )) {
         await context.checkpoint();
         const location = await namespace.metadataStore.locations.find(found.blob);
         const shards = location?.shards.flatMap(({ disk }, shard) => (disks.has(disk) ? [shard] : [])) ?? [];
@@ -203,6 +205,15 @@ export class Drain implements JobKind {
         if (locationIn(value)?.shards.some(({ disk }) => draining.has(disk) && disks.has(disk)) === true) return true;
     return false;
   }
+}
+
+/** Returns the blobs that have a shard on these disks, in the order of those shards. It differs from that of the ids after earlier moves. */
+function inDiskOrder(locations: readonly Location[], disks: ReadonlySet<DiskNumber>): Location[] {
+  const placed = locations.flatMap((location) => {
+    const place = location.shards.find(({ disk }) => disks.has(disk));
+    return place === undefined ? [] : [{ location, ...place }];
+  });
+  return placed.sort((a, b) => a.segment - b.segment || a.offset - b.offset).map(({ location }) => location);
 }
 
 function names(disks: readonly DiskNumber[]): string {

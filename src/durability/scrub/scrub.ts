@@ -129,12 +129,13 @@ export class Scrub implements JobKind {
     const data = disks.members().filter(({ member }) => member.role === 'data' && member.state !== 'failed');
     for (const { member } of data) cursor.disks[member.number] ??= { phase: 'scan' };
     const waiting = data.map(({ member }) => member.number);
-    const pace = new Pace({ clock, usage: this.#options.usage, share: PACE_SHARE / SCRUB_DISKS_IN_FLIGHT_MAX });
+    const workers = Math.min(SCRUB_DISKS_IN_FLIGHT_MAX, Math.max(1, waiting.length));
+    const pace = new Pace({ clock, usage: this.#options.usage, share: PACE_SHARE / workers });
     const worker = async (): Promise<void> => {
       for (let disk = waiting.shift(); disk !== undefined; disk = waiting.shift())
         await new DiskScrub(this.#options, context, cursor, disk, pace).run();
     };
-    await allEnded(Array.from({ length: SCRUB_DISKS_IN_FLIGHT_MAX }, worker));
+    await allEnded(Array.from({ length: workers }, worker));
     await this.#awaitHeal(context);
     const parity = (cursor.parity ??= newParityCursor());
     await scrubParity(this.#options, context, parity, () => context.save(cursor));

@@ -17,7 +17,7 @@ import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { blobEpoch, missingShards } from '../../storage/format/location-codec.js';
 import type { FoundRecord, SegmentFilter, Storage } from '../../storage/api/storage.js';
-import { COLLECT_BLOBS_MAX } from '../limits.js';
+import { COLLECT_BLOBS_MAX, PACE_SLEEP_MS } from '../limits.js';
 import { keptEpoch, protectedEpoch } from './older-index.js';
 import { locationIn } from '../survey/rows.js';
 import { rowLocation } from '../survey/survey.js';
@@ -36,6 +36,8 @@ export interface StrandedOptions extends Pick<ServiceParts, 'index' | 'clock' | 
   readonly filter?: SegmentFilter | undefined;
   /** Polled between records. The search ends early when it returns true. */
   readonly stopped: () => boolean;
+  /** Polled between records. The search pauses while it returns true, because its seeks would halve the rate of other work. */
+  readonly givesWay?: () => boolean;
 }
 
 /** Whether a recovery is still keeping blobs that have no row. */
@@ -92,6 +94,7 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
   // Entries replayed from the journal may not be durable yet, and only a durable index can prove that a record is stranded.
   await index.durable();
   for await (const record of storage.scan(options.filter)) {
+    while (options.givesWay?.() === true && !stopped()) await clock.sleep(PACE_SLEEP_MS);
     if (stopped()) break;
     if (++records % COLLECT_BLOBS_MAX === 0) await clock.yield();
     if ((await isKnown(index, storage, record)) || (await isFollowed(options, record))) continue;

@@ -5,6 +5,8 @@
  */
 import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { Mutex } from '../../base/async/mutex.js';
+import { within } from '../../base/async/waiting.js';
+import { ignoreFailure } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
@@ -50,6 +52,8 @@ const HEAL_IN_SCRUB_MS = 60_000;
 const COUNT_INTERVAL_MS = 24 * 3_600_000;
 /** The delay before a failed search for stranded records is retried. The search reads all segments. */
 const SWEEP_RETRY_MS = 600_000;
+/** How long that search delays the start of a heal or a drain. It needs a seek for each record, which takes days on full rotating disks. */
+const SWEEP_FIRST_MS = 5000;
 /** The most damaged blobs that wait to be recorded. Further damage is dropped, and the next read finds it again. */
 const DAMAGED_BLOBS_MAX = 4096;
 
@@ -93,6 +97,7 @@ export class Services {
   #diskLeft = false;
   /** The search for stranded records must run again. */
   #sweepWanted: boolean;
+  #sweeping: Promise<void> | undefined;
   #healWanted = true;
   /** Counts the requests for a heal, to detect one that arrives while `#startHeal` is deciding. */
   #healRequests = 0;
@@ -204,7 +209,7 @@ export class Services {
     this.#observe('working-replica', 'writing the working replica', working);
     if (external !== undefined) this.#observe('checkpoint', 'the checkpoint of the index', external);
     if (this.#scope !== undefined) this.#poll('unfreed-records', 'recording unfreed records', () => this.#pollScope());
-    this.#poll('stranded-records', 'the search for stranded records', () => this.#sweep(), SWEEP_RETRY_MS);
+    this.#addSerial('stranded-records', 'the search for stranded records', () => this.#sweepFirst(), SWEEP_RETRY_MS);
     this.#poll('damage', 'recording damage', () => this.#recordDamage());
     this.#poll('heal-start', 'starting heal', (isRetry) => this.#startHeal(isRetry));
     this.#poll('drain-start', 'starting drain', (isRetry) => this.#startDrain(isRetry));
@@ -218,8 +223,11 @@ export class Services {
       .start(0);
   }
 
-  #poll(name: string, what: string, work: (isRetry: boolean) => Promise<void>, retryMs = POLL_MS): void {
-    const step = (isRetry: boolean): Promise<unknown> => this.#lock.enqueue(async () => this.#stopped || work(isRetry));
+  #poll(name: string, what: string, work: (isRetry: boolean) => Promise<void>): void {
+    this.#addSerial(name, what, (isRetry) => this.#lock.enqueue(async () => this.#stopped || work(isRetry)), POLL_MS);
+  }
+
+  #addSerial(name: string, what: string, step: (isRetry: boolean) => Promise<unknown>, retryMs: number): void {
     const task = this.#tasks.add({ name, what, effect: 'writes', everyMs: POLL_MS, retry: { firstMs: retryMs, maxMs: retryMs }, step });
     this.#serial.push(task);
     task.start(FIRST_PAUSE_MS);
@@ -256,8 +264,8 @@ export class Services {
     this.#wantCount();
   }
 
-  /** Reports that disks have changed their groups, so that shards may find a place now. */
-  disksRegrouped(): void {
+  /** Reports that shards may find a place now, for example because disks have changed their groups. */
+  roomMayExist(): void {
     this.#drainWanted = true;
     this.#wantHeal();
     this.#wake();
@@ -298,7 +306,7 @@ export class Services {
   }
 
   async #pollScope(): Promise<void> {
-    if ((await this.#scope?.poll(this.#storesOnline)) === true) this.#sweepWanted = true;
+    if (this.#sweeping === undefined && (await this.#scope?.poll(this.#storesOnline)) === true) this.#sweepWanted = true;
   }
 
   /** A member that was declared failed never returns. */
@@ -306,13 +314,25 @@ export class Services {
     return this.#options.diskSet.members().every(({ member, disk }) => disk !== undefined || member.state === 'failed');
   }
 
+  /** Runs a search that is wanted. It holds the lock only at its start. */
+  async #sweepFirst(): Promise<void> {
+    await this.#lock.enqueue(async () => {
+      if (this.#stopped || !this.#sweepWanted) return;
+      this.#sweeping = this.#sweep();
+      await within(this.#options.clock, SWEEP_FIRST_MS, this.#sweeping.catch(ignoreFailure));
+    });
+    await this.#sweeping?.finally(() => (this.#sweeping = undefined));
+  }
+
   async #sweep(): Promise<void> {
-    const { diskSet } = this.#options;
-    if (!this.#sweepWanted) return;
+    const { diskSet, jobs } = this.#options;
+    const givesWay = (): boolean => jobs.status('heal').state === 'running' || jobs.status('drain').state === 'running';
     this.#sweepWanted = false;
     const before = diskSet.members().map(({ disk }) => disk);
     const search = async (filter?: SegmentFilter): Promise<boolean> => {
-      await freeStranded({ ...this.#options, filter, stopped: () => this.#stopped });
+      const { freedBytes } = await freeStranded({ ...this.#options, filter, stopped: () => this.#stopped, givesWay });
+      // A job may have lacked this space.
+      if (freedBytes > 0) this.roomMayExist();
       return !this.#stopped && this.#storesOnline && diskSet.members().every(({ disk }, index) => disk === before[index]);
     };
     try {

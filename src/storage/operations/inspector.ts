@@ -30,7 +30,7 @@ import { listSegments, readSegmentHeader } from './segment-list.js';
 import { SEGMENT_HEADER_BYTES } from '../format/segment-format.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
 import type { RecordCursor, ScannedRecord, ScannedShard, ScannedStray, ScanOptions, ShardDamage, InspectionDepth } from '../api/storage.js';
-import { RECORD_HEADER_BYTES, SCAN_RANGE_BYTES, SCAN_VERIFIES_IN_FLIGHT_MAX } from '../limits.js';
+import { RECORD_HEADER_BYTES, SCAN_LARGE_BYTES, SCAN_RANGE_BYTES, SCAN_SMALL_IN_ROW, SCAN_VERIFIES_IN_FLIGHT_MAX } from '../limits.js';
 
 /** After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty. */
 const FAILED_READS_MAX = 64;
@@ -147,7 +147,8 @@ export class Inspector {
         this.#checkOnline(scan);
         if (range === undefined || range.bytes === 0) return at;
         const end = at + range.bytes;
-        next = read(end);
+        // A large record follows a range that ends this early. Another range would read it in vain, and make the disk go back.
+        next = range.bytes > SCAN_RANGE_BYTES - SCAN_LARGE_BYTES ? read(end) : Promise.resolve(undefined);
         for (const header of headersOf(range)) {
           if (header === undefined) return at;
           scan.failedReads = 0;
@@ -173,6 +174,7 @@ export class Inspector {
     const { diskSegments } = scan;
     const walk = new SegmentWalk(file, { pool: this.#pool.options.poolId, disk: diskSegments.number, segment }, { from, to });
     const pending: Promise<ScannedShard | undefined>[] = [];
+    let smallInRow = 0;
     const items = walk.items((error) => {
       this.#readFailed(scan, error);
     });
@@ -185,7 +187,8 @@ export class Inspector {
           // The error reaches the code that awaits the promise. If the caller abandons the scan, the error is dropped.
           verified.catch(ignoreFailure);
           pending.push(verified);
-          const alone = !scan.frames || item.shardBytes >= SCAN_RANGE_BYTES / 4;
+          smallInRow = item.shardBytes >= SCAN_LARGE_BYTES ? 0 : smallInRow + 1;
+          const alone = !scan.frames || smallInRow < SCAN_SMALL_IN_ROW;
           if (alone && pending.length < SCAN_VERIFIES_IN_FLIGHT_MAX) continue;
           if (alone) {
             const record = await pending.shift();

@@ -43,6 +43,28 @@ async function beside<T>(rig: DurabilityRig, run: Promise<T>): Promise<T> {
 /** Bytes of records on a disk. */
 const used = (rig: DurabilityRig, disk: number): number => rig.pool.backend.medium(disk).usedBytes();
 
+t.test('a drain reads its disk in order, also the shards that an earlier drain has put there', async (test) => {
+  const rig = await DurabilityRig.create(test, { ...shape, disks: 8 });
+  await rig.writeMany('f', 40);
+  await rig.pool.syncAll();
+  rig.setState(3, 'draining');
+  await beside(rig, new Drain(rig.options).run(new TestContext()));
+  const offsetOf = ({ shards }: Location): number[] =>
+    shards.filter(({ disk }) => disk === 4).map(({ segment, offset }) => segment * MiB + offset);
+  const byBlob = [...(await rig.locations()).values()].flatMap(offsetOf);
+  const sorted = [...byBlob].sort((a, b) => a - b);
+  test.notSame(byBlob, sorted, 'the order of the blobs is not that of the disk');
+  const read: number[] = [];
+  const rebuild = rig.storage.rebuild.bind(rig.storage);
+  rig.storage.rebuild = (location, ...rest) => {
+    read.push(...offsetOf(location));
+    return rebuild(location, ...rest);
+  };
+  rig.setState(4, 'draining');
+  await beside(rig, new Drain(rig.options).run(new TestContext()));
+  test.same(read, sorted);
+});
+
 t.test('a drained disk is empty, and every blob has all its shards', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
   await rig.writeMany('f', 30);

@@ -103,6 +103,29 @@ t.test('the search for stranded records: a stop is not a clean one while another
   test.equal(services.strandedPossible, false);
 });
 
+t.test('a long search for stranded records does not hold up a heal, and pauses for it', async (test) => {
+  const { rig, services, jobs, clock, pass } = await running(test, true);
+  await rig.writeMany('f', 10);
+  await rig.pool.syncAll();
+  await recordEndangered(rig.index, new Map([[must([...(await rig.locations()).keys()][0], 'a blob'), [0]]]));
+  const found = { kind: 'record', disk: 1, segment: 1, offset: 4096, blob: 1, shard: 0, bytes: 8192 } as const;
+  let seen = 0;
+  rig.storage.scan = async function* () {
+    for (; seen < 60; seen++) yield await clock.sleep(1000).then(() => found);
+  };
+  rig.storage.freeRecord = () => Promise.resolve();
+  const rebuild = rig.storage.rebuild.bind(rig.storage);
+  rig.storage.rebuild = (...args) => clock.sleep(30_000).then(() => rebuild(...args));
+  await pass(15_000);
+  test.equal(jobs.status('heal').state, 'running');
+  const before = seen;
+  await pass(10_000);
+  test.equal(seen, before, 'the search pauses');
+  test.equal(services.strandedPossible, true);
+  await pass(120_000);
+  test.same([await countEndangered(rig.index, systemClock), seen, services.strandedPossible], [0, 60, false]);
+});
+
 t.test('what scrub finds of this session is left to the search of the next one', async (test) => {
   const { rig, services, jobs, pass } = await running(test, false);
   await rig.storage.store(Buffer.alloc(100 * KiB, 7));

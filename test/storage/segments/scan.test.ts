@@ -259,3 +259,18 @@ void t.test('many records are read at once, also where some are marked as freed'
     await rig.cleanUp();
   }
 });
+
+void t.test('a single small record among large ones does not make a scan read those twice', async (t) => {
+  const rig = await simulatedRig({ disks: 2, k: 1, m: 1, segmentBytesMax: 65_536 * KiB });
+  t.teardown(() => rig.cleanUp());
+  for (let n = 0; n < 8; n++) await rig.put(rig.content((n % 2 === 0 ? 2048 : 100) * KiB));
+  const { stripeIo } = rig.backend;
+  const scanRange = stripeIo.scan.bind(stripeIo);
+  let ranges = 0;
+  stripeIo.scan = (...args) => {
+    ranges++;
+    return scanRange(...args);
+  };
+  t.same(records(await scan(rig, 1)).map(nameOf), expected([...rig.locations.values()], 1));
+  t.equal(ranges, 1, 'only the start of the file is tried as a range');
+});
