@@ -15,9 +15,10 @@ const HEAP_BYTES_MIN = 176 * MiB;
 const HEAP_BYTES_MAX = 32 * GiB;
 /** What a busy daemon and the kernel need besides the two caches. */
 const OTHER_BYTES = 384 * MiB;
-/** The defaults stop at five sequential readers and a few writers, because a machine may run many pools or partitions. */
-const DEFAULT_READ_CACHE_BYTES_MAX = 128 * MiB;
-const DEFAULT_WRITE_BACK_BYTES_MAX = 64 * MiB;
+/** Each cache may take this share of the memory by default. It takes only what the streams of the moment need, and returns that when idle. */
+const DEFAULT_SHARE = 1 / 32;
+/** The defaults stop at 32 streams with runs of four blobs. */
+const DEFAULT_BYTES_MAX = 1 * GiB;
 /** The caches hold whole blobs. */
 const STEP_BYTES = 8 * MiB;
 
@@ -72,14 +73,15 @@ export function heapOption(memoryBytes: number): string {
  */
 export function planCaches(memoryBytes: number, heapBytes: number): CachePlan {
   const spareBytes = memoryBytes - OTHER_BYTES;
+  const most = {
+    readCacheBytes: within(Math.min(spareBytes / 2, 32 * heapBytes), READ_CACHE_BYTES_MAX),
+    uploadMemoryBytes: within(Math.min(spareBytes / 4, heapBytes / 2), WRITE_BACK_BYTES_MAX),
+  };
   return {
     defaults: {
-      readCacheBytes: within(memoryBytes / 256, READ_CACHE_BYTES_MAX, DEFAULT_READ_CACHE_BYTES_MAX),
-      uploadMemoryBytes: within(memoryBytes / 512, WRITE_BACK_BYTES_MAX, DEFAULT_WRITE_BACK_BYTES_MAX),
+      readCacheBytes: within(memoryBytes * DEFAULT_SHARE, READ_CACHE_BYTES_MAX, Math.min(DEFAULT_BYTES_MAX, most.readCacheBytes)),
+      uploadMemoryBytes: within(memoryBytes * DEFAULT_SHARE, WRITE_BACK_BYTES_MAX, Math.min(DEFAULT_BYTES_MAX, most.uploadMemoryBytes)),
     },
-    most: {
-      readCacheBytes: within(Math.min(spareBytes / 2, 32 * heapBytes), READ_CACHE_BYTES_MAX),
-      uploadMemoryBytes: within(Math.min(spareBytes / 4, heapBytes / 2), WRITE_BACK_BYTES_MAX),
-    },
+    most,
   };
 }

@@ -141,6 +141,7 @@ export class MountSession {
       devices,
       idMap,
       writeThrough,
+      readCacheBytes: pool.settings.readCacheBytes,
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,
       describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),

@@ -16,6 +16,12 @@ export const SNAPSHOT_TREES_MAX = 4;
 /** The most background requests (read-ahead and write-back) that the kernel may have in flight. Each carries up to 1 MiB. */
 export const FUSE_BACKGROUND_MAX = 16;
 /**
+ * A larger read cache allows one request for each FUSE_BACKGROUND_CACHE_BYTES, up to this many. A stream has up to eight in flight. With too
+ * few, the kernel drops the pages of its read-ahead and allocates them again, which doubles a reader's processor time.
+ */
+export const FUSE_BACKGROUND_LARGE_MAX = 96;
+export const FUSE_BACKGROUND_CACHE_BYTES = 4 * MiB;
+/**
  * The most dirty data that the kernel may hold for one mount. It all fits into FUSE_BACKGROUND_MAX requests, so a read or the write-back of
  * a `close` never waits behind more than that in the kernel's single queue. The kernel's default is 1% of its dirty-page limit.
  */

@@ -5,6 +5,15 @@ import { KiB, MiB } from '../base/limits.js';
 export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
 /** Such small writes may exceed the budget by this much, or by a quarter if that is less, not counting the data of waiting writers. */
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
+/** Large writes wait while this much is being stored, however large the budget is. A `close` queues behind it. */
+export const BUDGET_LEAVING_BYTES_MAX = 96 * MiB;
+/** While several files are written, each is stored in runs of this many windows. One commit interval seldom collects more. */
+export const WRITE_RUN_WINDOWS = 6;
+/**
+ * A single writer's data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at close, so with smaller
+ * files the disks would be idle between one file and the next.
+ */
+export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
 /** The inode rows, and separately the name rows, that are cached in decoded form. */
 export const INODE_CACHE_MAX = 8_192;
 /** The hash slots (4 bytes each, at least two for each name) and the directories that `KnownNames` keeps. */
@@ -43,8 +52,17 @@ export const FILE_BYTES_MAX = 2 ** 52;
 export const FILE_CLOCK_AHEAD_SECONDS = 1;
 /** The files for which the last ctime from the kernel is remembered. An overtaken ctime is only milliseconds late. */
 export const KERNEL_CTIMES_MAX = 1024;
-/** The extents held for a sequential reader: the current one and those read ahead, which keep all disks busy. */
-export const READ_AHEAD_EXTENTS = 3;
+/** The extents that are read ahead for a new sequential reader, and how many more each full extent that it reads allows. */
+export const READ_AHEAD_FIRST_EXTENTS = 2;
+export const READ_AHEAD_GROWTH = 3;
+/** The reads ahead that the disks of a class have at a time. With a 4+2 code, six consecutive blobs load six disks evenly. */
+export const READ_AHEAD_IN_FLIGHT_MAX = 6;
+/** The most extents that are read ahead in one run. A rotating disk then spends a tenth of its time on the seek before the run. */
+export const READ_RUN_EXTENTS_MAX = 8;
+/** A run takes at most this share of the cache's remaining room, so that runs get shorter as readers are added. */
+export const READ_AHEAD_ROOM_SHARE = 1 / 8;
+/** The units that stay cached after their readers have finished them. The kernel may ask for a skipped page megabytes later. */
+export const READ_FINISHED_UNITS_MAX = 4;
 /** When several files of a pack are read, the pack is fetched in granules of this size, which is one disk's share. */
 export const READ_GRANULE_BYTES = 256 * KiB;
 /** A read this far from the end of the previous one still counts as sequential, because the kernel's read-ahead arrives out of order. */

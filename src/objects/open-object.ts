@@ -21,7 +21,6 @@ import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectRange, type O
 import { extentOfRow } from '../namespace/content/content.js';
 import type { ActiveInode } from '../namespace/inodes/active-inode.js';
 import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from './limits.js';
-import { READ_AHEAD_EXTENTS } from '../namespace/limits.js';
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
 import { BlobGone, type Fetched } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';
@@ -81,10 +80,10 @@ export class OpenObject implements ObjectReader {
       const extents: Extent[] = [];
       try {
         const reached = await this.#pin(extents, at, end);
-        for (const [index, extent] of extents.entries()) {
+        for (const extent of extents) {
           yield* zeros(extent.offset - at);
           if (extent.kind === 'inline') yield extent.data;
-          else yield* this.#blobPieces(extent, extents.slice(index + 1, index + READ_AHEAD_EXTENTS));
+          else yield* this.#blobPieces(extent, extents, end - start);
           at = extent.offset + extent.bytes;
         }
         yield* zeros(reached - at);
@@ -153,7 +152,12 @@ export class OpenObject implements ObjectReader {
     }
   }
 
-  async *#blobPieces(extent: Extent & { kind: 'blob' }, ahead: readonly Extent[]): AsyncGenerator<Uint8Array, void, undefined> {
+  /** @param rangeBytes the length of the range. The client has asked for all of it, so the read-ahead needs no further evidence. */
+  async *#blobPieces(
+    extent: Extent & { kind: 'blob' },
+    all: readonly Extent[],
+    rangeBytes: number,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
     const { activity, fetcher, fullPieces } = this.#options;
     for (let done = 0; done < extent.bytes;) {
       const bytes = Math.min(fullPieces.count < OBJECT_FULL_PIECES_MAX ? PIECE_BYTES : OBJECT_SMALL_PIECE_BYTES, extent.bytes - done);
@@ -162,7 +166,7 @@ export class OpenObject implements ObjectReader {
       fullPieces.count += full;
       try {
         const fetching = activity.during(() => this.#fetch(extent, done, bytes));
-        if (done === 0) ahead.every((next) => next.kind === 'inline' || fetcher.fetchAhead(next));
+        if (full === 1 || done === 0) fetcher.readAhead.advance(all, extent.offset + extent.bytes, rangeBytes);
         fetched = await fetching;
         yield* fetched.pieces;
       } finally {

@@ -31,7 +31,8 @@ t.test('the heap and the caches follow the memory', async (t) => {
   const largest = { readCacheBytes: 16 * GiB, uploadMemoryBytes: 16 * GiB };
   t.same([512e6, 16 * GiB].map(heapOption), ['--max-old-space-size=176', '--max-old-space-size=4096']);
   t.same(settingsInForce({}, planCaches(512e6, 176 * MiB)), defaultSettings);
-  t.has(settingsInForce({}, planCaches(16 * GiB, 4 * GiB)), { readCacheBytes: 64 * MiB, uploadMemoryBytes: 32 * MiB });
+  t.has(settingsInForce({}, planCaches(16 * GiB, 4 * GiB)), { readCacheBytes: 512 * MiB, uploadMemoryBytes: 512 * MiB });
+  t.has(settingsInForce({}, planCaches(128 * GiB, 32 * GiB)), { readCacheBytes: GiB, uploadMemoryBytes: GiB });
   t.has(settingsInForce(largest, planCaches(512 * MiB, 176 * MiB)), { readCacheBytes: 64 * MiB, uploadMemoryBytes: 32 * MiB });
   t.has(settingsInForce(largest, planCaches(128 * GiB, 176 * MiB)), { readCacheBytes: 5632 * MiB, uploadMemoryBytes: 88 * MiB });
   t.has(settingsInForce(largest, planCaches(128 * GiB, 32 * GiB)), largest);

@@ -73,6 +73,8 @@ export interface MountOptions extends MountRequest {
   readonly restore?: (cached: CachedContent) => Promise<void>;
   /** The newest minor protocol version to use. Tests set it to imitate older kernels. */
   readonly protocolMinorMax?: number;
+  /** The size of the read cache, from which the number of the kernel's concurrent reads follows. */
+  readonly readCacheBytes?: number;
   /** The kernel's read-ahead, or 0 for its default. Only root can change it. */
   readonly readAheadBytes?: number;
   /** The most dirty data that the kernel may hold for this mount, or 0 for its default. Only root can change it. */
@@ -188,6 +190,7 @@ export class FuseMount implements Mount {
       uncached: options.uncached,
       idMap: options.idMap,
       writeThrough: options.writeThrough,
+      readCacheBytes: options.readCacheBytes,
       clock,
       log,
       outdated: this.#outdated,

@@ -45,7 +45,7 @@ export class SavedFile {
   /** True if a window has more extents than one lookup returns. A random reader then looks up only what it reads. */
   #isFragmented = false;
   /** A snapshot's files have no handles of their own, so all readers of a file share this. */
-  readonly #history: ReadHistory = { expectedOffset: 0, nearReads: 0 };
+  readonly #history: ReadHistory = { expectedOffset: 0, nearReads: 0, sequentialBytes: 0 };
 
   constructor(
     private readonly source: SavedFileSource,
@@ -59,7 +59,7 @@ export class SavedFile {
 
   async read(offset: number, bytes: number): Promise<Fetched> {
     const range = { start: offset, end: Math.min(offset + bytes, this.row.size) };
-    if (offset === 0) this.#history.expectedOffset = this.#history.nearReads = 0;
+    if (offset === 0) this.#history.expectedOffset = this.#history.nearReads = this.#history.sequentialBytes = 0;
     const pattern = noteRead(this.#history, offset, bytes);
     for (let tries = 1; ; tries++) {
       const mayBeOutdated = tries === 1 && this.#known !== undefined;
@@ -126,7 +126,7 @@ export class SavedFile {
     return withFinally(
       () => fetcher.fetch(pieces, access),
       () => {
-        fetcher.readAhead(this.#known?.from(end) ?? [], end);
+        fetcher.readAhead(this.#known?.from(end) ?? [], end, this.#history);
       },
     );
   }

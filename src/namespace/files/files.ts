@@ -111,6 +111,7 @@ export class Files {
       unreportedSinceMs: 0,
       lost: undefined,
       expectedOffset: 0,
+      sequentialBytes: 0,
       nearReads: 0,
     };
     active.opened(file);

@@ -44,6 +44,8 @@ export interface OpenFile {
   expectedOffset: number;
   /** Counts recent reads that began near the end of the previous one. After many, a read elsewhere only decrements it. */
   nearReads: number;
+  /** What the present sequence of reads has read. */
+  sequentialBytes: number;
 }
 
 export class ActiveInode {

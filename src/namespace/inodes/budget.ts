@@ -3,10 +3,12 @@
  * overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is bounded by the requests in flight.
  * Waiters hold no lock, and `relieve` commits the oldest write buffers, so memory is always released eventually.
  *
+ * Large writes also wait while much is being stored. A large budget is meant for many files, and not for a long queue at the disks.
+ *
  * Small writes do not wait behind large ones: the bytes of waiting large writes are not counted against them, and they may overdraw a
  * little.
  */
-import { BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../limits.js';
+import { BUDGET_LEAVING_BYTES_MAX, BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../limits.js';
 
 interface Waiting {
   readonly bytes: number;
@@ -53,7 +55,11 @@ export class Budget {
   give(bytes: number): void {
     this.#usedBytes -= bytes;
     while (this.#roomForLittle() && this.#smallWaiting.length > 0) this.#smallWaiting.shift()?.();
-    while (this.#usedBytes <= this.bytesMax) {
+    this.#wakeLarge();
+  }
+
+  #wakeLarge(): void {
+    while (this.#roomForMuch()) {
       const next = this.#waiting.shift();
       if (next === undefined) return;
       this.#waitingBytes -= next.bytes;
@@ -68,6 +74,11 @@ export class Budget {
 
   left(bytes: number): void {
     this.#leavingBytes -= bytes;
+    this.#wakeLarge();
+  }
+
+  #roomForMuch(): boolean {
+    return this.#usedBytes <= this.bytesMax && this.#leavingBytes <= BUDGET_LEAVING_BYTES_MAX;
   }
 
   #roomForLittle(): boolean {
@@ -84,7 +95,7 @@ export class Budget {
       if (this.#roomForLittle() && this.#smallWaiting.length === 0) return undefined;
       return new Promise((go) => this.#smallWaiting.push(go));
     }
-    if (this.#usedBytes <= this.bytesMax && this.#waiting.length === 0) return undefined;
+    if (this.#roomForMuch() && this.#waiting.length === 0) return undefined;
     this.#waitingBytes += bytes;
     return new Promise((go) => this.#waiting.push({ bytes, go }));
   }

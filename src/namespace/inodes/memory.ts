@@ -24,7 +24,9 @@ export interface Chunk {
   /** The bytes of the file for which this chunk has the newest data. */
   liveBytes: number;
   stored: StoredBlob | undefined;
-  /** Resolves when the store has succeeded or failed. It never rejects. */
+  /** The file offset at which its blob begins. It is past `base` if an earlier commit has taken the start of the window. */
+  storedFrom: number;
+  /** Is set when the store begins, and resolves when it has succeeded or failed. It never rejects. */
   settled: Promise<void> | undefined;
 }
 
@@ -80,6 +82,7 @@ export class ChunkMemory {
       window,
       liveBytes: 0,
       stored: undefined,
+      storedFrom: base,
       settled: undefined,
     };
   }

@@ -45,6 +45,8 @@ export class WriteBuffer {
   cutOffset = Infinity;
   /** The mode bits that its commit clears. */
   modeLost = 0;
+  /** True if other large files were being written at the same time. */
+  concurrent = false;
   frozen = false;
   dead = false;
   /** The places in `Unsaved` of the last written range, and of the earlier ones. */
@@ -64,6 +66,7 @@ export class WriteBuffer {
   /** The chunks that are being stored, or were stored, as staged blobs. */
   staged: readonly Chunk[] = NONE;
   readonly #memory: ChunkMemory;
+  readonly #firstSize: number;
   /** Created on first use, because a small file has no window buffer. */
   #windows: Map<number, Chunk> | undefined;
   readonly #pieces = new Map<number, Pieces>();
@@ -71,7 +74,7 @@ export class WriteBuffer {
   /** @param size the file's size below this buffer */
   constructor(memory: ChunkMemory, size: number, sinceMs: number) {
     this.#memory = memory;
-    this.size = size;
+    this.size = this.#firstSize = size;
     this.sinceMs = sinceMs;
     this.ranges = new RangeMap((chunk, bytes) => {
       this.#displaced(chunk, bytes);
@@ -139,12 +142,19 @@ export class WriteBuffer {
       const window = this.#windowOf(start);
       const bytes = Math.min(data.length - at, (window + 1) * this.#memory.windowBytes - start);
       const chunk = this.#put(window, start, data.subarray(at, at + bytes));
-      const base = window * this.#memory.windowBytes;
-      if (chunk.window && this.ranges.covered(base, base + chunk.bytes, chunk)) full.push(chunk);
+      if (chunk.window && this.#isFull(chunk)) full.push(chunk);
       at += bytes;
     }
     this.size = Math.max(this.size, offset + data.length);
     return full;
+  }
+
+  /** A window in which the file ended when this buffer began is full once the rest of it is appended, unless that is little. */
+  #isFull(chunk: Chunk): boolean {
+    const end = chunk.base + chunk.bytes;
+    const from = end - chunk.liveBytes;
+    const appended = from === this.#firstSize && chunk.liveBytes >= chunk.bytes / 8;
+    return (from === chunk.base || appended) && this.ranges.covered(from, end, chunk);
   }
 
   #put(window: number, start: number, data: Uint8Array): Chunk {
@@ -190,8 +200,9 @@ export class WriteBuffer {
     return chunk;
   }
 
-  /** Marks a window as being stored. Later writes to its range go to a new chunk. */
+  /** Marks a full window as being stored. Later writes to its range go to a new chunk. */
   detach(chunk: Chunk): void {
+    chunk.storedFrom = chunk.base + chunk.bytes - chunk.liveBytes;
     const window = this.#windowOf(chunk.base);
     if (this.#windows?.get(window) === chunk) this.#windows.delete(window);
     if (this.staged.length === 0) this.staged = [chunk];

@@ -12,7 +12,6 @@ import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
-import type { Extent } from '../../index/schema/extent-row.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { BufferPool } from '../../base/data/buffers.js';
 import { contentBytesOf } from '../../base/data/location.js';
@@ -20,6 +19,7 @@ import type { Pins } from '../../base/data/pins.js';
 import { READ_GRANULE_BYTES } from '../limits.js';
 import type { Locations } from '../transactions/locations.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
+import { ReadAhead, type BlobExtent } from './read-ahead.js';
 import { ReadCache, type CachedRange } from './read-cache.js';
 
 /** The blob has no row any more, so the read plan is out of date. */
@@ -57,10 +57,13 @@ const REPLY_BUFFERS_KEPT = 8;
 /** The buffer size for small replies. The kernel backs only the pages that are touched. */
 const SMALL_REPLY_BYTES = 64 * KiB;
 const SMALL_REPLY_BUFFERS_KEPT = 32;
+/** The free units that are kept for the next runs. There are never more than the cache has held at once. */
+const UNITS_KEPT = 64;
 /** The number of packs remembered as recently read. */
 const RECENT_PACKS = 64;
 
 export class Fetcher {
+  readonly readAhead: ReadAhead;
   readonly #storage: Storage;
   readonly #locations: Locations;
   readonly #pins: Pins;
@@ -79,8 +82,19 @@ export class Fetcher {
     const resting = { keepMax: 0, clock };
     this.#replies = new BufferPool(FUSE_IO_BYTES_MAX, { keepMax: REPLY_BUFFERS_KEPT, resting });
     this.#smallReplies = new BufferPool(SMALL_REPLY_BYTES, { keepMax: SMALL_REPLY_BUFFERS_KEPT, resting });
-    this.#units = new BufferPool(storage.blobBytesMax, { keepMax: 1, resting });
+    this.#units = new BufferPool(storage.blobBytesMax, { keepMax: UNITS_KEPT, resting });
     this.#granules = new BufferPool(Math.min(READ_GRANULE_BYTES, storage.blobBytesMax), { keepMax: 4, resting });
+    const unitOf = ({ blobOffset, bytes }: BlobExtent): BlobRange => pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
+    this.readAhead = new ReadAhead({
+      unitBytes: this.#units.bytes,
+      room: () => Math.floor(this.#cache.roomBytes / this.#units.bytes),
+      touch: (extent) => this.#cache.refresh(keyOf(extent.blob, unitOf(extent))) !== undefined,
+      start: (extent) => {
+        const entry = this.#acquire(extent.blob, unitOf(extent), this.#units, true);
+        if (entry !== undefined) this.#cache.release(entry);
+        return entry !== undefined;
+      },
+    });
   }
 
   /** Stops the timers that trim the cache and the buffer pools. */
@@ -122,30 +136,17 @@ export class Fetcher {
     return pieces;
   }
 
-  /** Starts to fetch an extent for a sequential reader, unless it is small. Returns false if the cache has no room. */
-  fetchAhead({ blob, blobOffset, bytes }: Extent & { kind: 'blob' }): boolean {
-    const unit = pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
-    if (!this.#worthUnits(bytes) || this.#cache.refresh(keyOf(blob, unit)) !== undefined) return true;
-    const entry = this.#acquire(blob, unit, this.#units);
-    if (entry !== undefined) this.#cache.release(entry);
-    return entry !== undefined;
-  }
-
   /** A random reader never uses units, because it would keep alive those that their sequential readers have abandoned. */
   #takesUnit(blob: BlobId, extent: BlobRange, access: Access): boolean {
-    if (access === 'random' || !this.#worthUnits(extent.bytes)) return false;
+    if (access === 'random' || !this.readAhead.isWorthwhile(extent.bytes)) return false;
     return access === 'sequential' || this.#cache.has(keyOf(blob, extent));
   }
 
-  #worthUnits(bytes: number): boolean {
-    return bytes > this.#units.bytes / 8;
-  }
-
-  #acquire(blob: BlobId, range: BlobRange, pool: BufferPool): ReturnType<ReadCache['acquire']> {
+  #acquire(blob: BlobId, range: BlobRange, pool: BufferPool, ahead = false): CachedRange | undefined {
     const load = async (out: Buffer): Promise<void> => {
       this.#pins.pin(blob);
       try {
-        await this.load(blob, range.offset, out);
+        await (ahead ? this.#loadAhead(blob, range.offset, out) : this.load(blob, range.offset, out));
       } finally {
         this.#pins.unpin(blob);
       }
@@ -157,6 +158,14 @@ export class Fetcher {
   load(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
     const location = this.#locations.known(blob);
     return location === undefined ? this.#findAndLoad(blob, offset, out) : this.#locations.read(this.#storage, location, offset, out);
+  }
+
+  /** `load` asks for the location again, because shards may move while the read is queued. */
+  async #loadAhead(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
+    const location = this.#locations.known(blob) ?? (await this.#locations.find(blob));
+    const load = (): Promise<void> => this.load(blob, offset, out);
+    // A borrowed blob is on another partition's disks, which may not answer.
+    await (location?.loan === undefined ? this.readAhead.inOrder(location?.storageClass ?? 0, load) : load());
   }
 
   async #findAndLoad(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
@@ -198,7 +207,7 @@ export class Fetcher {
         return undefined;
       }
       entries.push(entry);
-      if (skip + wanted === piece.bytes) entry.wanted = false;
+      if (skip + wanted === piece.bytes) this.#cache.finish(entry);
       pieces.push(entry.buffer.subarray(skip, skip + wanted));
       at += wanted;
     }

@@ -7,7 +7,7 @@ import { allSettled, asOperatingError } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import type { OpenFile } from '../inodes/active-inode.js';
-import { READ_AHEAD_EXTENTS, READ_SEQUENTIAL_SLACK_BYTES } from '../limits.js';
+import { READ_SEQUENTIAL_SLACK_BYTES } from '../limits.js';
 import type { Access, Fetched, Fetcher, FetchHint } from './fetcher.js';
 
 interface BlobPiece {
@@ -20,7 +20,7 @@ interface BlobPiece {
 export type Piece = Uint8Array | BlobPiece;
 
 /** What is remembered of a reader's earlier reads. */
-export type ReadHistory = Pick<OpenFile, 'expectedOffset' | 'nearReads'>;
+export type ReadHistory = Pick<OpenFile, 'expectedOffset' | 'nearReads' | 'sequentialBytes'>;
 
 export interface Pattern {
   readonly access: Access;
@@ -48,6 +48,7 @@ export function noteRead(history: ReadHistory, offset: number, bytes: number): P
   }
   const sequential = near && (history.nearReads > 0 || (offset === 0 && bytes >= SEQUENTIAL_START_BYTES));
   history.nearReads = near ? history.nearReads + 1 : 0;
+  history.sequentialBytes = near ? history.sequentialBytes + bytes : 0;
   history.expectedOffset = near ? Math.max(history.expectedOffset, offset + bytes) : offset + bytes;
   const steady = sequential && history.nearReads > ONWARDS_READS;
   return { access: sequential ? 'sequential' : 'random', onwards: steady || (sequential && offset === 0), steady };
@@ -112,13 +113,9 @@ export class PieceFetcher {
     );
   }
 
-  /** Starts to fetch the next extents of a sequential reader. @param known the extents that extend past `offset`, in order */
-  readAhead(known: Iterable<Extent>, offset: number): void {
-    let extents = 0;
-    for (const extent of known) {
-      if (++extents > READ_AHEAD_EXTENTS) return;
-      if (extent.kind === 'blob' && extent.offset >= offset && !this.#fetcher.fetchAhead(extent)) return;
-    }
+  /** See `ReadAhead.advance`. */
+  readAhead(known: Iterable<Extent>, offset: number, history: ReadHistory): void {
+    this.#fetcher.readAhead.advance(known, offset, history.sequentialBytes);
   }
 }
 

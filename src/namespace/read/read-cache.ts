@@ -9,7 +9,8 @@ import { assert } from '../../base/assert.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { BufferPool } from '../../base/data/buffers.js';
-import { READ_CACHE_REST_MS } from '../limits.js';
+import { MiB } from '../../base/limits.js';
+import { READ_CACHE_REST_MS, READ_FINISHED_UNITS_MAX } from '../limits.js';
 
 export interface CachedRange {
   readonly key: string;
@@ -41,12 +42,17 @@ export interface CacheRequest {
 
 /** An entry unused for this many requests counts as abandoned, because a reader touches all its units with each read. */
 const GIVEN_UP_REQUESTS = 128;
+/** In a large cache, a reader may wait until the others have read all that is held for them. */
+const GIVEN_UP_REQUESTS_PER_MIB = 2;
 
 export class ReadCache {
   readonly #bytesMax: () => number;
   readonly #clock: Clock;
   readonly #entries = new Map<string, CachedRange>();
+  /** The units that their readers have finished, oldest first. */
+  readonly #finished = new Set<CachedRange>();
   #usedBytes = 0;
+  #wantedBytes = 0;
   #requests = 0;
   #cancel: Cancel | undefined;
 
@@ -58,6 +64,11 @@ export class ReadCache {
 
   get usedBytes(): number {
     return this.#usedBytes;
+  }
+
+  /** The memory that no sequential reader is waiting to use. */
+  get roomBytes(): number {
+    return this.#bytesMax() - this.#wantedBytes;
   }
 
   has(key: string): boolean {
@@ -98,6 +109,7 @@ export class ReadCache {
       dropped: false,
     };
     this.#usedBytes += pool.bytes;
+    if (wanted) this.#wantedBytes += pool.bytes;
     this.#entries.set(key, entry);
     this.#armEviction();
     entry.ready = load(buffer.subarray(0, bytes)).then(
@@ -122,12 +134,31 @@ export class ReadCache {
     if (entry.dropped && entry.pins === 0) this.#freeBuffer(entry);
   }
 
+  /** Notes that a sequential reader has reached the end of an entry. */
+  finish(entry: CachedRange): void {
+    if (!entry.wanted) return;
+    this.#unwant(entry);
+    this.#finished.add(entry);
+    // Older ones go although there may be room. A new page costs more than reading it, so streams reuse the memory that they have.
+    for (const older of this.#finished) {
+      if (this.#finished.size <= READ_FINISHED_UNITS_MAX) return;
+      this.#drop(older);
+      if (older.pins === 0) this.#freeBuffer(older);
+    }
+  }
+
+  #unwant(entry: CachedRange): void {
+    if (entry.wanted) this.#wantedBytes -= entry.pool.bytes;
+    entry.wanted = false;
+  }
+
   #makeRoom(bytes: number): boolean {
     const bytesMax = this.#bytesMax();
+    const givenUpRequests = Math.max(GIVEN_UP_REQUESTS, (GIVEN_UP_REQUESTS_PER_MIB * this.#wantedBytes) / MiB);
     if (bytes > bytesMax) return false;
     for (const entry of this.#entries.values()) {
       if (this.#usedBytes + bytes <= bytesMax) return true;
-      if (entry.pins > 0 || (entry.wanted && this.#requests - entry.usedAt <= GIVEN_UP_REQUESTS)) continue;
+      if (entry.pins > 0 || (entry.wanted && this.#requests - entry.usedAt <= givenUpRequests)) continue;
       this.#drop(entry);
       this.#freeBuffer(entry);
     }
@@ -156,6 +187,8 @@ export class ReadCache {
 
   #drop(entry: CachedRange): void {
     entry.dropped = true;
+    this.#unwant(entry);
+    this.#finished.delete(entry);
     if (this.#entries.get(entry.key) === entry) this.#entries.delete(entry.key);
   }
 

@@ -28,6 +28,7 @@ export interface ReadResult {
 /** One read request. */
 interface ReadRequest extends Pattern {
   readonly active: ActiveInode;
+  readonly file: OpenFile;
   readonly offset: number;
   readonly bytes: number;
 }
@@ -53,7 +54,7 @@ export class Reader {
   read(file: OpenFile, offset: number, bytes: number): Awaitable<ReadResult> {
     const { active } = file;
     const { access, onwards, steady } = noteRead(file, offset, bytes);
-    return this.#try({ active, offset, bytes, access, onwards, steady }, 0);
+    return this.#try({ active, file, offset, bytes, access, onwards, steady }, 0);
   }
 
   /** Returns a committed content of one extent if it is inline or in a cached pack. It pins nothing. */
@@ -91,12 +92,12 @@ export class Reader {
     });
   }
 
-  #fetchOnwards(pieces: readonly Piece[], { active, offset, bytes }: ReadRequest): Awaitable<ReadResult> {
+  #fetchOnwards(pieces: readonly Piece[], { active, file, offset, bytes }: ReadRequest): Awaitable<ReadResult> {
     return withFinally(
       () => this.#pieceFetcher.fetch(pieces, 'sequential'),
       () => {
         const end = offset + bytes;
-        if (end < baseEnd(active, Infinity)) this.#pieceFetcher.readAhead(this.#manifests.known(active, end), end);
+        if (end < baseEnd(active, Infinity)) this.#pieceFetcher.readAhead(this.#manifests.known(active, end), end, file);
       },
     );
   }
@@ -156,7 +157,7 @@ function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
   // The data is copied, because the buffer may be overwritten or reused before the reply is sent.
   if (chunk.buffer !== undefined) return Buffer.from(chunk.buffer.subarray(skip, skip + stop - start));
   if (chunk.stored === undefined) throw new OperatingError('EIO', 'the data written to this range is lost');
-  return { blob: chunk.stored.location.blob, blobOffset: skip, bytes: stop - start, extent: undefined };
+  return { blob: chunk.stored.location.blob, blobOffset: start - chunk.storedFrom, bytes: stop - start, extent: undefined };
 }
 
 /** Leaves index errors for the real read to report, and rethrows programmer errors. */

@@ -12,6 +12,7 @@ import type { Extent } from '../../index/schema/extent-row.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import { bypassesCache } from './runs.js';
 
 /** Adjacent dirty bytes in one window. */
 interface DirtyRange {
@@ -70,7 +71,11 @@ export class CommitPlanner {
     const stores: Stores[] = [];
     for (const range of this.#dirtyRanges(writeBuffer, extents)) {
       if (range.end - range.start < storage.smallBytesMax) small.push(range);
-      else stores.push({ ranges: [range], stored: this.#storeRanges([range], storageClass) });
+      else
+        stores.push({
+          ranges: [range],
+          stored: this.#storeRanges([range], storageClass, bypassesCache(writeBuffer, range.start, range.end - range.start)),
+        });
     }
     const inline = this.#gatherSmall(small, stores, storageClass);
     let packableBytes = 0;
@@ -119,7 +124,7 @@ export class CommitPlanner {
     for (const { start, end, value: chunk } of writeBuffer.ranges.ranges) {
       if (chunk.stored !== undefined) {
         const { blob } = chunk.stored.location;
-        extents.push({ kind: 'blob', offset: start, bytes: end - start, blob, blobOffset: start - chunk.base });
+        extents.push({ kind: 'blob', offset: start, bytes: end - start, blob, blobOffset: start - chunk.storedFrom });
         continue;
       }
       assert(chunk.buffer !== undefined, 'dirty bytes without memory');
@@ -133,11 +138,11 @@ export class CommitPlanner {
     return ranges;
   }
 
-  #storeRanges(ranges: readonly DirtyRange[], storageClass: number): Promise<StoredBlob> {
+  #storeRanges(ranges: readonly DirtyRange[], storageClass: number, streamed = false): Promise<StoredBlob> {
     const parts = ranges.flatMap((range) => range.parts);
     const only = parts[0];
     const { writer } = this.#options;
-    return parts.length === 1 && only !== undefined ? writer.store(only, storageClass) : writer.gather(parts, storageClass);
+    return parts.length === 1 && only !== undefined ? writer.store(only, storageClass, streamed) : writer.gather(parts, storageClass);
   }
 
   /** Gathers small ranges into blobs if they are too much for one transaction. Returns those that stay inline. */

@@ -87,6 +87,10 @@ export class CommitScheduler {
   }
 
   #relieve(): void {
+    // Full windows go first, because a commit cuts a window into two blobs.
+    let started = false;
+    while (this.#budget.tight && this.#writeBack.runs.startLongest()) started = true;
+    if (started && !this.#budget.tight) return;
     for (const active of this.#writeBack.dirty.values()) {
       if (this.#due.size >= COMMITS_IN_FLIGHT_MAX) return;
       // A partly restored file is committed only if the rest of it would otherwise wait for memory forever.

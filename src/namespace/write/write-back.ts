@@ -14,13 +14,13 @@ import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { makeBlobId } from '../../base/data/ids.js';
 import type { Time } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { MiB } from '../../base/limits.js';
 import { must } from '../../base/assert.js';
 import { NumberMap } from '../../base/data/number-map.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { WriteBuffer } from '../inodes/write-buffer.js';
+import { bypassesCache, Runs } from './runs.js';
 import { StaleSizes } from './stale-sizes.js';
 import type { Chunk, ChunkMemory } from '../inodes/memory.js';
 import { privilegesLost } from '../api/modes.js';
@@ -30,12 +30,6 @@ import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import type { UnsavedFile } from '../inodes/unsaved-records.js';
 import type { Unsaved } from '../inodes/unsaved.js';
 import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
-
-/**
- * Data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at close, so with smaller files the disks
- * would be idle between one file and the next.
- */
-export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
 
 export interface WriteBackOptions extends Pick<
   CoreParts,
@@ -50,6 +44,7 @@ export class WriteBack {
   readonly #memory: ChunkMemory;
   /** The inodes with changes that are not being committed yet, oldest first. */
   readonly #dirty = new NumberMap<ActiveInode>();
+  readonly runs = new Runs();
   /** The files whose size the kernel has wrong. */
   readonly staleSizes: StaleSizes;
   /** Called when an inode gains a write buffer, and with `urgent` when that has too many separate ranges. */
@@ -116,6 +111,7 @@ export class WriteBack {
   freeze(active: ActiveInode): WriteBuffer {
     const writeBuffer = must(active.current, 'nothing to commit');
     writeBuffer.frozen = true;
+    this.runs.end(writeBuffer);
     active.current = undefined;
     active.committing = writeBuffer;
     this.#dirty.delete(active.ino);
@@ -287,24 +283,27 @@ export class WriteBack {
   #stageWindow(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): void {
     writeBuffer.detach(chunk);
     chunk.state = 'storing';
-    this.#memory.budget.leaving(chunk.bytes);
-    chunk.settled = this.#store(active, writeBuffer, chunk).finally(() => {
-      if (chunk.state === 'storing') chunk.state = 'gone';
-      this.#memory.budget.left(chunk.bytes);
-      this.#memory.release(chunk);
-    });
-    this.#options.tasks.track(chunk.settled);
+    const start = (): Promise<void> => {
+      this.#memory.budget.leaving(chunk.bytes);
+      const stored = this.#store(active, writeBuffer, chunk).finally(() => {
+        if (chunk.state === 'storing') chunk.state = 'gone';
+        this.#memory.budget.left(chunk.bytes);
+        this.#memory.release(chunk);
+      });
+      this.#options.tasks.track(stored);
+      return stored;
+    };
+    // A commit waits for this only after it has frozen the buffer, which starts every store.
+    this.runs.add(writeBuffer, () => void (chunk.settled = start()));
   }
 
   async #store(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): Promise<void> {
     const { writer, metadataStore, epoch } = this.#options;
+    if (writeBuffer.dead) return;
     let stored: StoredBlob | undefined;
     try {
-      stored = await writer.store(
-        must(chunk.buffer, 'a window being stored has memory'),
-        classOf(active.row),
-        chunk.base >= DIRECT_WRITE_OFFSET_MIN,
-      );
+      const data = must(chunk.buffer, 'a window being stored has memory').subarray(chunk.storedFrom - chunk.base);
+      stored = await writer.store(data, classOf(active.row), bypassesCache(writeBuffer, chunk.base, data.length));
       const { blob } = stored.location;
       if (writeBuffer.dead) {
         await writer.abandon(stored);
@@ -406,6 +405,7 @@ export class WriteBack {
 
   #kill(writeBuffer: WriteBuffer): void {
     writeBuffer.dead = true;
+    this.runs.end(writeBuffer);
     this.unreserve(writeBuffer);
     // The committer may be using a frozen buffer's memory, and closes it itself.
     if (!writeBuffer.frozen) {

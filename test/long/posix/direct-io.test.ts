@@ -13,7 +13,7 @@ import type { Uuid } from '../../../src/base/data/ids.js';
 import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
 import { openNativeDisk } from '../../../src/disk/device/identified-disk.js';
 import { NativeStripeIo } from '../../../src/disk/device/native-stripe.js';
-import { DIRECT_WRITE_OFFSET_MIN } from '../../../src/namespace/write/write-back.js';
+import { DIRECT_WRITE_OFFSET_MIN } from '../../../src/namespace/limits.js';
 import { TestPool, until, type FileSystem } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

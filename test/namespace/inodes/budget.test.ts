@@ -4,7 +4,7 @@ import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { WRITE_BACK_BYTES_MAX } from '../../../src/config/limits.js';
 import { Budget } from '../../../src/namespace/inodes/budget.js';
-import { BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../../../src/namespace/limits.js';
+import { BUDGET_LEAVING_BYTES_MAX, BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../../../src/namespace/limits.js';
 import { contentOf, O_WRONLY, openPool, pattern, root, ROOT } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
@@ -30,6 +30,20 @@ t.test('a writer that overdraws it waits, first come first served', async (t) =>
   await setImmediate();
   t.same(through, ['a', 'b', 'c']);
   t.equal(budget.usedBytes, 16 * MiB);
+});
+
+t.test('a large budget does not become a long queue at the disks', async (t) => {
+  const budget = new Budget(1024 * MiB);
+  const through: string[] = [];
+  budget.take(BUDGET_LEAVING_BYTES_MAX + MiB);
+  budget.leaving(BUDGET_LEAVING_BYTES_MAX + MiB);
+  bring(budget, through, 'large', MiB);
+  bring(budget, through, 'small', 4096);
+  await setImmediate();
+  t.same(through, ['small']);
+  budget.left(MiB);
+  await setImmediate();
+  t.same(through, ['small', 'large']);
 });
 
 t.test('a small write passes large ones, within a bound', async (t) => {

@@ -5,7 +5,7 @@ import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import { BufferPool } from '../../../src/base/data/buffers.js';
 import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../../../src/config/limits.js';
-import { READ_CACHE_REST_MS } from '../../../src/namespace/limits.js';
+import { READ_AHEAD_IN_FLIGHT_MAX, READ_CACHE_REST_MS, READ_FINISHED_UNITS_MAX } from '../../../src/namespace/limits.js';
 import { ReadCache, type CachedRange } from '../../../src/namespace/read/read-cache.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { over } from '../../simulation/world/override.js';
@@ -171,6 +171,64 @@ t.test('a reader that gave up does not keep others from reading ahead for ever',
   await close(pool, [...readers, last]);
 });
 
+t.test('eight readers of busy disks get runs of blobs, and the disks only a few reads at a time', async (t) => {
+  const [blobBytes, blobs] = [MiB / 2, 32];
+  const inner = new MemoryStorage(blobBytes);
+  const asked: number[] = [];
+  const waiting: (() => void)[] = [];
+  const storage = over<MemoryStorage>(inner, {
+    read: async (location, offset, out) => {
+      asked.push(location.blob);
+      await new Promise<void>((go) => waiting.push(go));
+      return inner.read(location, offset, out);
+    },
+  });
+  const pool = await openPool(t, { storage, settings: { writeBackBytesMax: 8 * MiB, readCacheBytesMax: 96 * blobBytes } });
+  const readers: Reader[] = [];
+  for (let n = 0; n < 8; n++) {
+    const content = pattern(blobs * blobBytes, n + 1);
+    const ino = await writeFile(pool.namespace, ROOT, `file ${n}`, content);
+    readers.push({ ino, handle: await pool.namespace.open(ino, O_RDONLY, root), content, at: 0 });
+  }
+  const reading = { right: true, left: readers.length };
+  for (const reader of readers)
+    void (async () => {
+      while (reader.at < reader.content.length) if (!(await step(pool, reader, blobBytes / 8))) reading.right = false;
+      reading.left--;
+    })();
+  let mostInFlight = 0;
+  // The disks end one read in the time in which a reader could use two blobs.
+  while (reading.left > 0) {
+    for (let turn = 0; turn < 16; turn++) await setImmediate();
+    if (asked.length > 4 * readers.length) mostInFlight = Math.max(mostInFlight, waiting.length);
+    waiting.shift()?.();
+  }
+  t.ok(reading.right, 'every byte');
+  t.same([asked.length, new Set(asked).size], [8 * blobs, 8 * blobs], 'each blob once');
+  t.equal(mostInFlight, READ_AHEAD_IN_FLIGHT_MAX);
+  const jumps = asked.filter((blob, at) => blob - 1 !== asked[at - 1]).length;
+  t.ok(jumps <= asked.length / 4, `${jumps} jumps in ${asked.length} reads`);
+  await close(pool, readers);
+});
+
+t.test('a stream reuses its memory, however large the cache is', async (t) => {
+  const cache = new ReadCache(() => 1000, new ManualClock());
+  const pool = new BufferPool(1, { keepMax: 1 });
+  const acquire = (key: string): CachedRange =>
+    must(cache.acquire(key, { pool, bytes: 1, wanted: true, load: () => Promise.resolve() }), 'there is room');
+  const held = acquire('held');
+  cache.finish(held);
+  for (let n = 0; n < 100; n++) {
+    const entry = acquire(String(n));
+    await entry.ready;
+    cache.finish(entry);
+    cache.release(entry);
+  }
+  t.equal(pool.taken, READ_FINISHED_UNITS_MAX + 1, 'a unit that is being sent keeps its buffer');
+  cache.release(held);
+  t.same([pool.taken, cache.usedBytes, cache.roomBytes], [READ_FINISHED_UNITS_MAX, READ_FINISHED_UNITS_MAX, 1000]);
+});
+
 t.test('the cache lets go of what nobody will come to, the longest unused first', async (t) => {
   const cache = new ReadCache(() => 3, new ManualClock());
   const pool = new BufferPool(1, { keepMax: 3 });
@@ -193,7 +251,7 @@ t.test('the cache lets go of what nobody will come to, the longest unused first'
   t.equal(await take('f', true), 'no room', 'all that is there is wanted');
   const d = cache.acquire('d', { pool, bytes: 1, wanted: true, load: () => Promise.reject(new Error('it is there')) });
   if (d === undefined) throw new Error('it is there');
-  d.wanted = false;
+  cache.finish(d);
   t.equal(await take('f', true), 'no room', 'somebody reads from it');
   cache.release(d);
   t.equal(await take('f', true), 'f');

@@ -1,6 +1,6 @@
 /** Negotiates the protocol version and flags for INIT. These are pure functions. ../README.md gives the reason for each flag. */
 import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
-import { FUSE_BACKGROUND_MAX } from '../../limits.js';
+import { FUSE_BACKGROUND_CACHE_BYTES, FUSE_BACKGROUND_LARGE_MAX, FUSE_BACKGROUND_MAX } from '../../limits.js';
 import type { InitIn } from './decode.js';
 import type { InitOut } from './encode.js';
 import {
@@ -107,8 +107,10 @@ function agreed(minor: number, kernelMinor: number, names: readonly InitFlagName
   return { major: FUSE_MAJOR, minor, kernelMinor, names, left, setxattrExtended: names.includes('SETXATTR_EXT'), expiresNames };
 }
 
-/** The options of a mount that change its flags. See `MountOptions`. */
-export type FlagOptions = Readonly<Partial<Record<'uncached' | 'idMap' | 'writeThrough', boolean | undefined>>>;
+/** The options of a mount that change its flags and limits. See `MountOptions`. */
+export type FlagOptions = Readonly<Partial<Record<'uncached' | 'idMap' | 'writeThrough', boolean | undefined>>> & {
+  readonly readCacheBytes?: number | undefined;
+};
 
 /** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
 export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: FlagOptions = {}): Negotiation {
@@ -124,6 +126,8 @@ export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: Fla
   const taken = (name: InitFlagName): boolean => wanted.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
   const names = offered.filter(taken);
   const left = offered.filter((name) => !taken(name));
+  const affordable = Math.floor((options.readCacheBytes ?? 0) / FUSE_BACKGROUND_CACHE_BYTES);
+  const maxBackground = Math.max(FUSE_BACKGROUND_MAX, Math.min(FUSE_BACKGROUND_LARGE_MAX, affordable));
   return {
     kind: 'agreed',
     negotiated: agreed(minor, offer.minor, names, left),
@@ -132,8 +136,8 @@ export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: Fla
       minor,
       maxReadaheadBytes: FUSE_IO_BYTES_MAX,
       ...words(names),
-      maxBackground: FUSE_BACKGROUND_MAX,
-      congestionThreshold: Math.floor((FUSE_BACKGROUND_MAX * 3) / 4),
+      maxBackground,
+      congestionThreshold: Math.floor((maxBackground * 3) / 4),
       maxWriteBytes: FUSE_IO_BYTES_MAX,
       maxPages: FUSE_IO_BYTES_MAX / PAGE_BYTES,
     },

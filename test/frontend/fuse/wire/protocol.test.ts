@@ -174,6 +174,8 @@ t.test('negotiation', async (t) => {
   t.not(taken & (1 << 6), 0, 'the umask is ours to apply');
   t.not(taken & (1 << 16), 0, 'write-back cache');
   t.not(taken & (1 << 4), 0, 'look-ups of . and ..');
+  t.match(negotiate(offer, undefined, { readCacheBytes: 32 << 20 }), { reply: { maxBackground: 16, congestionThreshold: 12 } });
+  t.match(negotiate(offer, undefined, { readCacheBytes: 1 << 30 }), { reply: { maxBackground: 96, congestionThreshold: 72 } });
   t.same(negotiate({ ...offer, minor: 30 }), { kind: 'refused' });
   t.same(negotiate({ ...offer, major: 6 }), { kind: 'refused' });
   t.same(negotiate({ ...offer, major: 8 }), { kind: 'again' });
