@@ -69,6 +69,8 @@ export class MetadataStore {
     raiseEvents: () => undefined,
     guardMirrors: (change) => guardMirrors(change, this),
   };
+  /** Called first at each commit, before the commit is visible to other callers. The S3 workers' caches rely on it (I11). */
+  onCommit: () => void = () => undefined;
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
@@ -228,6 +230,7 @@ export class MetadataStore {
 
   #apply(change: MetadataTransaction): void {
     this.#version++;
+    this.onCommit();
     for (const [ino, row] of change.inodes) {
       if (row === undefined) this.#inodes.delete(ino);
       else {
