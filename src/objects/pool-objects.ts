@@ -71,7 +71,7 @@ export class PoolObjects implements api.ObjectStore {
   readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
   readonly keyTree: KeyTree;
   readonly #mountVersions: MountVersions;
-  readonly #watchers = new Set<() => void>();
+  readonly #watchers = { commits: new Set<() => void>(), settings: new Set<() => void>() };
 
   constructor(options: PoolObjectsOptions) {
     const { storage, clock, directories, activeInodes, xattrs } = options;
@@ -89,7 +89,8 @@ export class PoolObjects implements api.ObjectStore {
     this.uploads = new Multipart(parts);
     this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
     for (const settings of [this.accounts, this.buckets, options.metadataStore.classes, options.metadataStore.mirrors])
-      settings.onChange = () => this.#watchers.forEach((changed) => changed());
+      settings.onChange = () => this.#watchers.settings.forEach((changed) => changed());
+    options.metadataStore.onCommit = () => this.#watchers.commits.forEach((changed) => changed());
   }
 
   get blobBytesMax(): number {
@@ -100,9 +101,9 @@ export class PoolObjects implements api.ObjectStore {
     return this.#options.metadataStore.mirrors.size > 0;
   }
 
-  watchSettings(changed: () => void): Cancel {
-    this.#watchers.add(changed);
-    return () => void this.#watchers.delete(changed);
+  watch(what: 'commits' | 'settings', changed: () => void): Cancel {
+    this.#watchers[what].add(changed);
+    return () => void this.#watchers[what].delete(changed);
   }
 
   /** What drafts and readers share, also those of the path store. */

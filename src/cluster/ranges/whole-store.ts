@@ -161,7 +161,7 @@ export function wholeStore(context: RangeContext): api.ObjectStore {
     get hasMirrors() {
       return own.hasMirrors;
     },
-    watchSettings: (changed) => own.watchSettings(changed),
+    watch: (what, changed) => own.watch(what, changed),
     settled: () => own.settled(),
     checkWritable: () => own.checkWritable(),
     isInMirror: (bucket, key) => own.isInMirror(bucket, key),

@@ -455,8 +455,8 @@ export interface ObjectStore {
   readonly blobBytesMax: number;
   /** While this is false, so is every result of `isInMirror`. */
   readonly hasMirrors: boolean;
-  /** Calls `changed` at the commit of each change of the accounts, the buckets, the classes or `hasMirrors`. It must not throw. */
-  watchSettings(changed: () => void): Cancel;
+  /** Calls `changed`, which must not throw, at each commit, or at those that change the accounts, buckets, classes or `hasMirrors`. */
+  watch(what: 'commits' | 'settings', changed: () => void): Cancel;
   /** Waits until all that the caller has seen is durable. An answer that rests on a read, such as a failed condition, needs this. */
   settled(): Promise<void>;
   /** @throws OperatingError if the pool refuses all changes now */

@@ -1,6 +1,6 @@
 /** A mounted pool serves S3 from two workers. test/long/s3/workers has the thorough tests. */
 import { randomBytes } from 'node:crypto';
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { CreateBucketCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { S3Pool } from '../../support/s3-pool.js';
@@ -16,7 +16,20 @@ t.test('the workers and the mount share one namespace, and the death of a worker
   await b.put('large', large);
   t.ok((await a.get('large')).equals(large));
   await writeFile(pool.at(Bucket, 'small'), 'from the mount');
+  // Each worker may keep an answer from its second request on.
+  const seen = async (): Promise<string[]> => {
+    const found = new Set<string>();
+    for (const line of [a, b, a, b]) found.add(await line.get('changing').then(String, () => 'absent'));
+    return [...found];
+  };
   t.equal(String(await b.get('small')), 'from the mount');
+  t.strictSame(await seen(), ['absent']);
+  await a.put('changing', 'first');
+  t.strictSame(await seen(), ['first']);
+  await writeFile(pool.at(Bucket, 'changing'), 'FI', { flag: 'r+' });
+  t.strictSame(await seen(), ['FIrst']);
+  await rm(pool.at(Bucket, 'changing'));
+  t.strictSame(await seen(), ['absent']);
 
   const [cut, spared] = [a.startPut('large', randomBytes(large.length)), b.startPut('spared', large)];
   await untilInFlight(s3, 2);

@@ -22,7 +22,7 @@ export class LinkedStore {
   killed: Promise<void> | undefined;
   /** The worker's end. */
   readonly channel: Channel<StoreCalls>;
-  readonly #stopWatching: () => void;
+  readonly #watches: readonly (() => void)[];
 
   constructor(store: ObjectStore, clock: Clock, others?: OtherPartitions) {
     const memory: ArrayBuffer[] = [];
@@ -39,7 +39,7 @@ export class LinkedStore {
       if (this.killed === undefined && this.beforeMessage?.() !== false) owner.receive(message);
     };
     const channel = (this.channel = new Channel<StoreCalls>({ send: toOwner, clock }));
-    let changes = 0;
+    let [changes, commits] = [0, 0];
     const generation = (): number => changes;
     this.remote = new RemoteStore({
       channel,
@@ -48,12 +48,16 @@ export class LinkedStore {
       clock,
       counts: (kind) => this.counts[kind],
       generation,
+      commits: others === undefined ? () => commits : undefined,
     });
     this.host = new StoreHost({ store, others, channel: owner, slabs, generation });
-    this.#stopWatching = store.watchSettings(() => {
-      changes++;
-      this.host.settingsChanged();
-    });
+    this.#watches = [
+      store.watch('commits', () => commits++),
+      store.watch('settings', () => {
+        changes++;
+        this.host.settingsChanged();
+      }),
+    ];
   }
 
   /** Delivers the messages that were held. */
@@ -68,8 +72,8 @@ export class LinkedStore {
    * dead process reuses no buffer.
    */
   kill(): Promise<void> {
-    this.#stopWatching();
     return (this.killed ??= this.host.close().then(() => {
+      for (const cancel of this.#watches) cancel();
       this.remote.close();
       return this.channel.close();
     }));

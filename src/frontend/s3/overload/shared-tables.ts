@@ -23,7 +23,7 @@ const SET_CELLS = 2 * WAYS;
 const RATE_SETS = (2 * RATES_KEPT) / WAYS;
 
 /** The offsets, in cells of eight bytes, in the memory and in the area of one worker. */
-const MEMORY = { generation: 0, seed: 1, rates: SET_CELLS, areas: SET_CELLS + RATE_SETS * SET_CELLS };
+const MEMORY = { generation: 0, commits: 1, seed: 2, rates: SET_CELLS, areas: SET_CELLS + RATE_SETS * SET_CELLS };
 const AREA = { refusals: 0, serves: 31, totals: 32, counts: 48, cells: 48 + SHARED_COUNT_SETS * SET_CELLS };
 
 export const sharedTablesBytes = (workers: number): number => 8 * (MEMORY.areas + workers * AREA.cells);
@@ -67,6 +67,15 @@ export class SharedTables {
 
   raiseGeneration(): void {
     this.cells[MEMORY.generation] = this.generation + 1;
+  }
+
+  /** Counts the commits of the pool's namespace (../remote/answer-cache.ts). */
+  get commits(): number {
+    return this.cells[MEMORY.commits] ?? 0;
+  }
+
+  countCommit(): void {
+    this.cells[MEMORY.commits] = this.commits + 1;
   }
 
   /** It must precede the start of the workers. */

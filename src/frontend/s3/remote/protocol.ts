@@ -38,6 +38,8 @@ export interface Opened {
   readonly canPin: boolean;
 }
 
+export const storedBytes = ({ size, customerKey }: store.ObjectInfo): number => customerKey?.storedBytes ?? size;
+
 /** The arguments of a method of the store that follow its bucket. */
 type OnBucket<Method> = Method extends (bucket: store.Bucket, ...rest: infer Rest) => infer Result
   ? (bucket: BucketName, ...rest: Rest) => Result

@@ -2,12 +2,13 @@
 import { assert, must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import type * as api from '../../../namespace/api/object-store.js';
-import type { Cause, EventRow } from '../../../namespace/api/outbox.js';
+import type { Cause, EventRow, ReplicationStatus } from '../../../namespace/api/outbox.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import type { Conditional, Purpose, ServedAccounts, ServedStore, WithTerms } from '../api/store.js';
+import { AnswerCache, questionOf } from './answer-cache.js';
 import { RECHECKS_MAX } from './limits.js';
 import { Link, type LinkOptions } from './link.js';
-import type { Approved, BucketName, Content, Handle, Rechecked, StoreNotices } from './protocol.js';
+import { storedBytes, type Approved, type BucketName, type Content, type Handle, type Rechecked, type StoreNotices } from './protocol.js';
 import { RemoteDraft } from './remote-draft.js';
 import { RemoteReader } from './remote-reader.js';
 import { SettingsCopy } from './settings.js';
@@ -15,6 +16,8 @@ import { SettingsCopy } from './settings.js';
 export interface RemoteStoreOptions extends LinkOptions {
   /** Returns the owner's present generation of the settings. */
   readonly generation: () => number;
+  /** Returns the owner's present count of commits. Without it, the store keeps no answers. */
+  readonly commits: (() => number) | undefined;
 }
 
 const nameOf = ({ name, directory, owner }: api.Bucket): BucketName => [name, directory, owner];
@@ -54,12 +57,14 @@ export class RemoteStore implements ServedStore {
   readonly #link: Link;
   readonly #channel: LinkOptions['channel'];
   readonly #settings: SettingsCopy;
+  readonly #answers: AnswerCache;
   readonly #listeners = new Map<Handle, (event?: EventRow) => void>();
 
   constructor(options: RemoteStoreOptions) {
     const channel = (this.#channel = options.channel);
     const settings = (this.#settings = new SettingsCopy(options.generation));
     this.#link = new Link(options);
+    this.#answers = new AnswerCache(options.commits);
     [this.accounts, this.classes] = [settings.accounts, settings];
     channel.serve<StoreNotices>({
       settings: (change) => settings.apply(change),
@@ -106,7 +111,7 @@ export class RemoteStore implements ServedStore {
       targets: () => channel.call('targets'),
       setRules: (bucket, change) => channel.call('setRules', nameOf(bucket), change()),
       enable: () => channel.call('enableOutbox'),
-      replicationStatus: (bucket, key, version) => channel.call('replicationStatus', nameOf(bucket), key, version),
+      replicationStatus: (bucket, key, version) => this.#replicationStatus(nameOf(bucket), key, version),
       listen: (bucket, hear) => this.#listen(bucket, hear),
     };
     this.others = {
@@ -137,7 +142,7 @@ export class RemoteStore implements ServedStore {
   }
 
   open(bucket: api.Bucket, key: string, version?: api.VersionId, purpose?: Purpose): Promise<api.ObjectReader | undefined> {
-    return this.#open(nameOf(bucket), key, version, purpose);
+    return purpose === undefined ? this.#open(nameOf(bucket), key, version) : this.#openCached(nameOf(bucket), key, version, purpose);
   }
 
   list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
@@ -172,18 +177,52 @@ export class RemoteStore implements ServedStore {
     this.#link.close();
   }
 
-  async #open(bucket: BucketName, key: string, version?: api.VersionId, purpose?: Purpose): Promise<api.ObjectReader | undefined> {
-    const link = this.#link;
-    const [handle, buffer] = [link.newHandle(), purpose === 'read' ? link.small.take() : undefined];
+  /** Opens an object that the owner keeps open, so that a draft can share its content. */
+  async #open(bucket: BucketName, key: string, version: api.VersionId | undefined): Promise<api.ObjectReader | undefined> {
+    const handle = this.#link.newHandle();
+    const opened = await this.#channel.call('open', bucket, key, version, handle, 'handle');
+    return opened && new RemoteReader(this.#link, opened.info, handle, undefined, opened.canPin);
+  }
+
+  async #openCached(
+    bucket: BucketName,
+    key: string,
+    version: api.VersionId | undefined,
+    purpose: Purpose,
+  ): Promise<api.ObjectReader | undefined> {
+    const [link, answers, question] = [this.#link, this.#answers, questionOf('open', bucket, key, version)];
+    const kept = answers.get(question);
+    if (kept !== undefined && (kept.info === undefined || purpose === 'describe'))
+      return kept.info && new RemoteReader(link, kept.info, undefined, undefined, false);
+    const buffer = purpose === 'read' ? link.small.take() : undefined;
+    if (kept?.info !== undefined && kept.content !== undefined) {
+      // The cache may reuse its memory while the response is being sent.
+      buffer?.set(kept.content);
+      return new RemoteReader(link, kept.info, undefined, buffer, false);
+    }
+    const [handle, commits] = [link.newHandle(), answers.validate()];
     let content: typeof buffer;
     try {
-      const wanted = buffer === undefined ? (purpose === 'describe' ? 'info' : 'handle') : link.placeOf(buffer, buffer.length);
+      const wanted = buffer === undefined ? 'info' : link.placeOf(buffer, buffer.length);
       const opened = await this.#channel.call('open', bucket, key, version, handle, wanted);
+      if (opened?.left === 'handle') return new RemoteReader(link, opened.info, handle, undefined, opened.canPin);
+      const info = opened?.info;
       if (opened?.left === 'content') content = buffer;
-      return opened && new RemoteReader(link, opened.info, opened.left === 'handle' ? handle : undefined, content, opened.canPin);
+      answers.keep(question, commits, { info, content: info && content?.subarray(0, storedBytes(info)) });
+      return info && new RemoteReader(link, info, undefined, content, false);
     } finally {
       if (buffer !== undefined && content === undefined) link.small.give(buffer);
     }
+  }
+
+  async #replicationStatus(bucket: BucketName, key: string, version: api.VersionId): Promise<ReplicationStatus | undefined> {
+    const [answers, question] = [this.#answers, questionOf('replicationStatus', bucket, key, version)];
+    const kept = answers.get(question);
+    if (kept !== undefined) return kept.replication;
+    const commits = answers.validate();
+    const replication = await this.#channel.call('replicationStatus', bucket, key, version);
+    answers.keep(question, commits, { replication });
+    return replication;
   }
 
   async #listen(bucket: api.Bucket | undefined, hear: (event?: EventRow) => void): Promise<() => void> {

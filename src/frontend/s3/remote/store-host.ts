@@ -14,6 +14,7 @@ import type { Channel } from './channel.js';
 import { HostedRange } from './hosted-range.js';
 import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
 import type { Approved, BucketName, Content, Handle, NewDraft, Opened, Rechecked, StoreCalls, StoreNotices } from './protocol.js';
+import { storedBytes } from './protocol.js';
 import { SettingsFeed } from './settings.js';
 import { bytesAt, type Place, type Slabs } from './shared-memory.js';
 
@@ -36,7 +37,6 @@ interface HostedDraft {
 }
 
 const misused = (what: string): never => refuse('EPROTO', `a worker has ${what}`);
-const storedBytes = ({ size, customerKey }: api.ObjectInfo): number => customerKey?.storedBytes ?? size;
 
 /** Makes a change only if the object has the metadata for which the worker has authorised it. */
 async function ifApproved(approved: Approved, change: (check: api.MetadataCheck | undefined) => Promise<boolean>): Promise<Rechecked> {

@@ -52,7 +52,7 @@ class WorkerServer implements S3Server {
   readonly #serving = new Set<WorkerProcess>();
   readonly #pending = new InFlight();
   readonly #pauses = new Map<number, Cancel>();
-  readonly #stopWatching: Cancel;
+  readonly #watches: readonly Cancel[];
   /** What the requests of dead workers had transferred. It keeps the counters of bytes from falling. */
   readonly #lost = { bytesIn: 0, bytesOut: 0 };
   /** The last valid certificate. A new worker gets it even if the files are broken by then. */
@@ -72,10 +72,13 @@ class WorkerServer implements S3Server {
     this.#tables = new SharedTables(mapMemory(this.#tablesFile, 0, sharedTablesBytes(workers), true), workers);
     this.#tables.setSeed(random.bytes(SEED_BYTES));
     this.#ticketKeys = random.bytes(TICKET_KEYS_BYTES);
-    this.#stopWatching = store.watchSettings(() => {
-      this.#tables.raiseGeneration();
-      for (const each of this.#processes.values()) each.settingsChanged();
-    });
+    this.#watches = [
+      store.watch('commits', () => this.#tables.countCommit()),
+      store.watch('settings', () => {
+        this.#tables.raiseGeneration();
+        for (const each of this.#processes.values()) each.settingsChanged();
+      }),
+    ];
   }
 
   get load(): Load {
@@ -141,7 +144,7 @@ class WorkerServer implements S3Server {
       [...this.#processes.values()].map((each) => each.close(isKept ? LINGER_MS : 0, this.#serving.has(each) ? limitMs : 0)),
     );
     await this.#pending.idle();
-    this.#stopWatching();
+    for (const cancel of this.#watches) cancel();
     closeDescriptor(this.#tablesFile);
   }
 

@@ -71,6 +71,8 @@ export class S3Worker {
       clock,
       counts: (kind) => tables.counts(kind),
       generation: () => tables.generation,
+      // The answers of a partition also depend on its leadership and on keys that move, which change without a commit.
+      commits: partition === undefined ? () => tables.commits : undefined,
     });
     this.#reserved = websites?.reserved ?? [];
     this.#keyPair = settings.keyPair;
