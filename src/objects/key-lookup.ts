@@ -54,11 +54,11 @@ export function takes({ names, parents, entry }: Walk, type: number): boolean {
 }
 
 async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Found | undefined> {
-  const { entry } = path;
+  const { names, parents, entry } = path;
   if (entry === undefined || !takes(path, type)) return undefined;
   const row = (await tree.inode(entry.ino)) ?? refuse('EIO', `an entry points to inode ${entry.ino}, which does not exist`);
   // A directory is a key only if it was put as one.
-  return type === S_IFDIR && row.etag === '' ? undefined : { ...path, entry, row };
+  return type === S_IFDIR && row.etag === '' ? undefined : { names, parents, entry, row };
 }
 
 export async function findAtPath(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {

@@ -179,7 +179,9 @@ export class PoolObjects implements api.ObjectStore {
       const { retention, legalHold } = lockOf(row);
       const { encryption } = parseEtag(row.etag);
       const customerKey = encryption && { check: encryption.check, storedBytes: isDirectory(row.mode) ? 0 : row.size };
-      const info = { ...summaryOf(key, row), version: shown, checksum, upload, metadata, lock: { retention, legalHold }, customerKey };
+      // A spread that gains properties would take a tenth of the call's time.
+      const details = { version: shown, checksum, upload, metadata, lock: { retention, legalHold }, customerKey };
+      const info = Object.assign(summaryOf(key, row), details);
       const isSite = bucket.settings.has(WEBSITE_SETTING) || bucket.settings.has(PRIVATE_FILES_SETTING);
       return use(row, isSite ? { ...info, isPrivate: await isPrivate(metadataStore, bucket.directory, key, row) } : info);
     });

@@ -55,7 +55,8 @@ function ownContent({ request }: ReadingCall, action: Action): Content {
 
 /** Unless `wanted` has content, the request's own headers describe what it writes. */
 export function decide(call: ReadingCall, wanted: Wanted): Decision {
-  return call.authoriser.authorise(call.request, { ...wanted, content: wanted.content ?? ownContent(call, wanted.action) });
+  // V8 gives a spread that gains a property a new shape each time, which slows all code that reads it.
+  return call.authoriser.authorise(call.request, Object.assign({}, wanted, { content: wanted.content ?? ownContent(call, wanted.action) }));
 }
 
 /** @throws S3Error AccessDenied */
