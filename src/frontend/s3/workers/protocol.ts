@@ -4,12 +4,12 @@ import { MessageStream } from '../../../base/async/message-stream.js';
 import { errnoName, ignoreFailure, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import type { EndedRequest } from '../api/audit.js';
 import type { Limits } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { KeyPair, SharedServing } from '../api/shared-load.js';
 import { SLAB_BYTES } from '../remote/limits.js';
 import type { Slabs } from '../remote/shared-memory.js';
+import type { PackedRequest } from './ended-request.js';
 import { MESSAGE_BYTES_MAX } from './limits.js';
 
 /** The descriptors that a worker inherits. */
@@ -44,7 +44,7 @@ export interface WorkerCalls {
 
 /** What a worker tells or asks the daemon. */
 export interface DaemonCalls {
-  ended: (request: EndedRequest) => void;
+  ended: (request: PackedRequest) => void;
   /** The bytes of the unfinished requests, and for how long the oldest write has run. It is sent when they change. */
   progress: (bytesIn: number, bytesOut: number, oldestWriteAgeMs: number) => void;
   log: Log;

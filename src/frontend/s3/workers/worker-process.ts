@@ -16,6 +16,7 @@ import { Channel } from '../remote/channel.js';
 import { CALLS_PER_TICK } from '../remote/limits.js';
 import type { StoreNotices } from '../remote/protocol.js';
 import { StoreHost } from '../remote/store-host.js';
+import { unpackRequest } from './ended-request.js';
 import { SILENCE_CHECK_MS, SILENT_CHECKS_AT_START, SILENT_CHECKS_MAX, UNREAD_BYTES_MAX } from './limits.js';
 import { FileSlabs, Messages, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
 
@@ -163,7 +164,7 @@ export class WorkerProcess {
   #calls(): DaemonCalls {
     const { audit, clock, log, partition } = this.options;
     return {
-      ended: (request) => audit?.record(request),
+      ended: (request) => audit?.record(unpackRequest(request)),
       progress: (bytesIn, bytesOut, oldestWriteAgeMs) => {
         [this.bytesInFlight, this.oldestWriteMs] = [{ bytesIn, bytesOut }, clock.monotonicMs() - oldestWriteAgeMs];
       },

@@ -7,7 +7,6 @@ import { refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { ownBuild } from '../../../base/own-build.js';
-import { shownIdentity, type EndedRequest } from '../api/audit.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
 import type { KeyPair } from '../api/shared-load.js';
 import { sharedTablesBytes, WorkerTables } from '../overload/shared-tables.js';
@@ -15,6 +14,7 @@ import { Channel } from '../remote/channel.js';
 import type { StoreCalls } from '../remote/protocol.js';
 import { RemoteStore } from '../remote/remote-store.js';
 import { startS3Server } from '../server.js';
+import { packRequest } from './ended-request.js';
 import { HEARTBEAT_MS } from './limits.js';
 import { DESCRIPTORS, FileSlabs, mapMemory, Messages, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
 
@@ -83,7 +83,7 @@ export class S3Worker {
       clock,
       random: systemRandom,
       log: this.log,
-      audit: { record: (request) => this.#record(request) },
+      audit: { record: (request) => channel.notify('ended', packRequest(request)) },
       websites: websites && { domain: websites.domain, reserved: () => this.#reserved },
       partition: partition && {
         ...partition,
@@ -107,11 +107,6 @@ export class S3Worker {
     };
     this.#server = await startS3Server(options);
     (this.#tables = tables).serves = true;
-  }
-
-  #record(request: EndedRequest): void {
-    const { identity } = request.notes;
-    this.#channel.notify('ended', identity ? { ...request, notes: { ...request.notes, identity: shownIdentity(identity) } } : request);
   }
 
   /** The progress travels with the ended requests, so the daemon never counts the bytes of one twice. */
