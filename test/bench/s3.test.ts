@@ -17,7 +17,7 @@ t.test('every part measures, and cleans up', { skip: longOnly }, async (t) => {
   });
   t.comment(stdout);
   const report = JSON.parse(await readFile(json, 'utf8')) as { rates: Record<string, { ostraka: number[] }> };
-  t.equal(Object.values(report.rates).filter(({ ostraka: [rate = 0] }) => rate > 0).length, 7);
+  t.equal(Object.values(report.rates).filter(({ ostraka: [rate = 0] }) => rate > 0).length, 11);
   t.match(report, { pages: [{ keys: 1000 }, { keys: 1500 }], memory: [{ uploads: 1 }, { uploads: 64 }] });
   t.match(stdout, /^\| PUT 64 MiB, 4 at a time, per MiB( +\| +[1-9][\d,.]*){5} +\|$/m, "the owner's processor time");
   t.match(stdout, /^\| 64 × 1 MiB +\| +[1-9]\d+ +\|/m);

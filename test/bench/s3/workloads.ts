@@ -9,6 +9,8 @@ const MiB = 1024 ** 2;
 const PAGE_KEYS = 1000;
 const PAGES_MEASURED = 31;
 const LISTINGS = 3;
+/** The rows that repeat keys use this many. They fit in the cache of an Ostraka worker. */
+const POPULAR_KEYS = 250;
 
 const sample = (prefix: string, number: number, bytes: number): Sample => ({
   key: `${prefix}-${String(number).padStart(7, '0')}`,
@@ -28,7 +30,21 @@ export async function rate<T>(items: readonly T[], connections: number, act: (it
   return (items.length * 1000) / (performance.now() - startMs);
 }
 
-export const ROWS = ['put', 'get', 'put-large', 'get-large', 'list', 'head', 'delete'] as const;
+/** Returns the result of `act`, during which one more connection keeps replacing an object of its own. */
+async function besideWriter<T>(client: BenchClient, act: () => Promise<T>): Promise<T> {
+  const [state, written] = [{ running: true }, sample('w', 0, 4096)];
+  const write = async (): Promise<void> => {
+    while (state.running) await client.put(BUCKET, written);
+    await client.delete(BUCKET, written);
+  };
+  const [, result] = await Promise.all([write(), act().finally(() => (state.running = false))]);
+  return result;
+}
+
+export const ROWS = [
+  ...(['put', 'get', 'get-again', 'get-writer', 'put-large', 'get-large'] as const),
+  ...(['list', 'head', 'head-again', 'head-writer', 'delete'] as const),
+] as const;
 
 export interface RoundOptions {
   readonly rows: readonly string[];
@@ -61,14 +77,23 @@ export async function measureRound({ client, meter }: Running, round: number, op
   };
   const onSmall = (verb: 'put' | 'get' | 'head' | 'delete') => () => rate(small, 16, (each) => client[verb](BUCKET, each));
   const onLarge = (verb: 'put' | 'get' | 'delete') => () => rate(large, largeConnections, (each) => client[verb](BUCKET, each));
+  const repeated = small.flatMap((_, i) => small[i % POPULAR_KEYS] ?? []);
+  const measureReads = async (verb: 'get' | 'head', title: string): Promise<void> => {
+    const again = (): Promise<number> => rate(repeated, 16, (each) => client[verb](BUCKET, each));
+    // A write empties the caches of Ostraka's workers, so that no earlier row answers for this one.
+    if (rows.includes(verb)) await meter.measure(() => rate(small.slice(0, 1), 1, (each) => client.put(BUCKET, each)));
+    await measure(verb, `${title}, each key once, /s`, small.length, onSmall(verb));
+    await measure(`${verb}-again`, `${title}, repeated keys, /s`, small.length, again);
+    await measure(`${verb}-writer`, `${title}, repeated keys beside a writer, /s`, small.length, () => besideWriter(client, again));
+  };
   await measure('put', 'PUT 4 KiB, 16 connections, /s', small.length, onSmall('put'));
-  await measure('get', 'GET 4 KiB, /s', small.length, onSmall('get'));
+  await measureReads('get', 'GET 4 KiB');
   await measure('put-large', `PUT 64 MiB, ${largeConnections} at a time, MiB/s`, 64 * large.length, onLarge('put'));
   await measure('get-large', 'GET 64 MiB, MiB/s', 64 * large.length, onLarge('get'));
   await measure('list', 'List, keys/s', LISTINGS * all.length, () =>
     rate(Array.from({ length: LISTINGS }), 1, () => client.list(BUCKET, all)),
   );
-  await measure('head', 'HEAD, /s', small.length, onSmall('head'));
+  await measureReads('head', 'HEAD');
   await measure('delete', 'DELETE, /s', small.length, onSmall('delete'));
   await meter.measure(onLarge('delete'));
   await client.list(BUCKET, []);
