@@ -10,10 +10,10 @@ export const SETTINGS_ROWS_AT_A_TIME = 1000;
 /** The attempts at a change whose permission depends on the object's ACL or tags, while others keep changing those. */
 export const RECHECKS_MAX = 32;
 
-/** The answers that one worker keeps. They are about 4,000 descriptions, 800 objects of 4 KiB, or 60 of the largest small ones. */
+/** The answers that one worker keeps. They are about 2,500 descriptions, 700 objects of 4 KiB, or 60 of the largest small ones. */
 export const ANSWERS_BYTES_MAX = 4 * MiB;
 /** What an answer, and each entry of its metadata, takes in the heap besides its texts. */
-export const ANSWER_OVERHEAD_BYTES = 1 * KiB;
+export const ANSWER_OVERHEAD_BYTES = 1536;
 export const METADATA_ENTRY_OVERHEAD_BYTES = 128;
 
 /** Shared memory is mapped in pieces of this size. */
