@@ -71,6 +71,7 @@ async function rates(t: Teardown): Promise<unknown> {
   const comparison = await compare(servers, options);
   for (const table of tablesOf(servers, comparison)) process.stdout.write(`\n${table}\n`);
   report.processorTimes = comparison.processorTimes;
+  report.diskCounts = comparison.diskCounts;
   return comparison.rates;
 }
 

@@ -1,6 +1,7 @@
 /** Compares the rates and the processor times of several servers. */
 import { run } from '../../support/run.js';
 import { markdownTable, median } from '../reports/report.js';
+import { countsTable, type DiskCounts } from '../subjects/rotating.js';
 import type { Running } from './servers.js';
 import type { ProcessorTime } from './usage.js';
 import { measureRound, type RoundOptions } from './workloads.js';
@@ -12,29 +13,31 @@ export interface Comparison {
   readonly rates: Table<number>;
   /** Microseconds for each unit of the row's rate: a request, a MiB or a key. */
   readonly processorTimes: Table<ProcessorTime>;
+  readonly diskCounts: Table<DiskCounts>;
 }
 
 export const rounded = (value: number | undefined): string => Math.round(value ?? 0).toLocaleString('en');
 
 /** The servers alternate, so that other load affects them equally. */
 export async function compare(servers: ReadonlyMap<string, Running>, options: RoundOptions & { rounds: number }): Promise<Comparison> {
-  const { rates, processorTimes }: Comparison = { rates: {}, processorTimes: {} };
+  const { rates, processorTimes, diskCounts }: Comparison = { rates: {}, processorTimes: {}, diskCounts: {} };
   for (let round = 1; round <= options.rounds; round++)
     for (const [name, server] of servers) {
       process.stderr.write(`round ${round}: ${name}\n`);
-      for (const [row, { rate, time }] of await measureRound(server, round, options)) {
+      for (const [row, { rate, time, disks }] of await measureRound(server, round, options)) {
         ((rates[row] ??= {})[name] ??= []).push(rate);
         ((processorTimes[row] ??= {})[name] ??= []).push(time);
+        if (disks.length > 0) ((diskCounts[row] ??= {})[name] ??= []).push(...disks);
       }
       // A server may close idle connections just when its next round begins.
       server.client.close();
       // What one server has not synced must not slow down the next.
-      await run('sync', ['-f', server.meter.root]);
+      await run('sync', server.diskCounts === undefined ? ['-f', server.meter.root] : []);
     }
-  return { rates, processorTimes };
+  return { rates, processorTimes, diskCounts };
 }
 
-export function tablesOf(servers: ReadonlyMap<string, Running>, { rates, processorTimes }: Comparison): string[] {
+export function tablesOf(servers: ReadonlyMap<string, Running>, { rates, processorTimes, diskCounts }: Comparison): string[] {
   const names = [...servers.keys()];
   const [first = '', ...others] = names;
   const rateRows = Object.entries(rates).map(([row, by]) => {
@@ -55,11 +58,15 @@ export function tablesOf(servers: ReadonlyMap<string, Running>, { rates, process
       const [all, owner, eventLoop] = [time(name, 'all'), time(name, 'owner'), time(name, 'eventLoop')];
       return [shown(all), shown(owner), rounded((100 * owner) / all), shown(eventLoop), rounded(1e6 / eventLoop)];
     });
+  const diskRows = Object.entries(diskCounts).flatMap(([row, by]) =>
+    Object.entries(by).map(([name, disks]) => [`${row.replace(/, \w*\/s$/, '')}: ${name}`, disks] as const),
+  );
   return [
     markdownTable(['', ...names, ...others.map((name) => `${first} / ${name}`)], rateRows),
     timeTable(['Processor time, µs', ...names, `client of ${first}`], (time) =>
       [...names.map((name) => time(name, 'all')), time(first, 'client')].map(shown),
     ),
     ...names.filter((name) => servers.get(name)?.meter.owner !== undefined).map(ownerTable),
+    ...(diskRows.length > 0 ? [countsTable(diskRows)] : []),
   ];
 }

@@ -1,6 +1,7 @@
 /** The workloads of the S3 benchmark. Each throws if a request fails or returns anything wrong. */
 import type { S3Pool } from '../../support/s3-pool.js';
 import { median } from '../reports/report.js';
+import { countsSince, type DiskCounts } from '../subjects/rotating.js';
 import type { BenchClient, Sample } from './client.js';
 import { BUCKET, clientOf, type Running } from './servers.js';
 import { peakMemory, type ProcessorTime } from './usage.js';
@@ -57,10 +58,16 @@ interface Measurement {
   readonly rate: number;
   /** The time for each unit of the rate. */
   readonly time: ProcessorTime;
+  /** What each rotating disk did. It is empty for other disks. */
+  readonly disks: readonly DiskCounts[];
 }
 
 /** Measures the chosen rows. It leaves the bucket empty. */
-export async function measureRound({ client, meter }: Running, round: number, options: RoundOptions): Promise<Map<string, Measurement>> {
+export async function measureRound(
+  { client, meter, diskCounts }: Running,
+  round: number,
+  options: RoundOptions,
+): Promise<Map<string, Measurement>> {
   const { rows, largeConnections } = options;
   const small = samples(`s${round}`, rows.some((row) => !row.endsWith('-large')) ? options.small : 0, 4096);
   const large = samples(`l${round}`, rows.some((row) => row.endsWith('-large')) ? options.large : 0, 64 * MiB);
@@ -71,9 +78,10 @@ export async function measureRound({ client, meter }: Running, round: number, op
       if (row.startsWith('put') || row === 'delete') await meter.measure(act);
       return;
     }
+    const before = (await diskCounts?.()) ?? [];
     const [seconds, { all, owner, eventLoop, client }] = await meter.measure(async () => 1 / (await rate([act], 1, (each) => each())));
     const time = { all: all / units, owner: owner / units, eventLoop: eventLoop / units, client: client / units };
-    results.set(title, { rate: units / seconds, time });
+    results.set(title, { rate: units / seconds, time, disks: countsSince(before, (await diskCounts?.()) ?? []) });
   };
   const onSmall = (verb: 'put' | 'get' | 'head' | 'delete') => () => rate(small, 16, (each) => client[verb](BUCKET, each));
   const onLarge = (verb: 'put' | 'get' | 'delete') => () => rate(large, largeConnections, (each) => client[verb](BUCKET, each));
