@@ -99,7 +99,18 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
   const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });
-  const objects = new PoolObjects({ ...common, ...parts, outbox, random, secrets, lockedFiles, stopped, checkWritable, beforeFeature });
+  const objects = new PoolObjects({
+    ...common,
+    ...parts,
+    outbox,
+    random,
+    secrets,
+    lockedFiles,
+    stopped,
+    checkWritable,
+    beforeFeature,
+    uploadMemoryBytes: budget.bytesMax,
+  });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });

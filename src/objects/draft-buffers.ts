@@ -8,14 +8,13 @@ import { OwnCounts, type Counts } from '../base/data/counts.js';
 import { refuse } from '../base/errors.js';
 import { must } from '../base/assert.js';
 import { DRAFT_BLOBS_IN_MEMORY } from './limits.js';
+import type { DraftSizes } from '../namespace/api/draft-sizes.js';
 import { DRAFTS_MAX } from '../namespace/limits.js';
 
 /** Each size is this fraction of a full blob. */
 const FRACTIONS = [8, 4, 2, 1];
-/** Each pool keeps free buffers for this many full blobs. */
+/** Each pool of smaller buffers keeps free buffers for this many full blobs. */
 const BLOBS_KEPT = 2;
-/** The pool of full blobs keeps more, because a few uploads often end together, and new pages cost as much as hashing them. */
-const FULL_BUFFERS_KEPT = 4;
 
 export class DraftBuffers {
   /** In ascending order of size. */
@@ -24,22 +23,24 @@ export class DraftBuffers {
 
   /** The worker processes of a server give `taken` and `users` that they share, and memory that the daemon can read. */
   constructor(
-    blobBytesMax: number,
+    { blobBytesMax, uploadMemoryBytes }: DraftSizes,
     clock: Clock,
     private readonly taken: Counts = new OwnCounts(),
     private readonly users: Counts = new OwnCounts(),
     memory?: BufferMemory,
   ) {
+    this.#bytesMax = Math.max(DRAFT_BLOBS_IN_MEMORY * blobBytesMax, uploadMemoryBytes);
+    // Several uploads often end together, and new pages cost as much as hashing them.
+    const fullKept = Math.floor(this.#bytesMax / blobBytesMax / 3);
     const resting = { keepMax: 0, clock };
     this.#pools = FRACTIONS.map(
       (fraction) =>
         new BufferPool(Math.ceil(blobBytesMax / fraction), {
-          keepMax: Math.max(FULL_BUFFERS_KEPT, BLOBS_KEPT * fraction),
+          keepMax: fraction === 1 ? fullKept : BLOBS_KEPT * fraction,
           resting,
           memory,
         }),
     );
-    this.#bytesMax = DRAFT_BLOBS_IN_MEMORY * blobBytesMax;
   }
 
   /** True if an upload may fill its next buffer while the last one is being stored. */

@@ -7,7 +7,7 @@ export const BUCKET_SETTINGS_CHARS = { ofOwner: 2 * MiB, ofPool: 16 * MiB } as c
 export const SMALL_SETTING_CHARS = 100;
 /** The content headers, user metadata and tags of one object. */
 export const METADATA_BYTES_MAX = 48 * KiB;
-/** Their buffers take as much memory as this many full blobs. Beyond that, each upload gets an eighth of a blob. */
+/** The buffers of uploads may always take as much memory as this many full blobs. Beyond their limit, each upload gets an eighth of a blob. */
 export const DRAFT_BLOBS_IN_MEMORY = 12;
 /** An upload bypasses the page cache from the blob with which it reaches this size. It ends with a sync, so the cache only adds a copy. */
 export const OBJECT_DIRECT_BYTES_MIN = 4 * MiB;

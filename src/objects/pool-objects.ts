@@ -41,6 +41,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
   Omit<OpenObjectOptions, 'fullPieces'> &
   Omit<ObjectChangesOptions, 'now'> & {
     readonly storage: Storage;
+    readonly uploadMemoryBytes: number;
     readonly clock: Clock;
     readonly random: Random;
     readonly secrets: AccountStoreOptions['secrets'];
@@ -74,8 +75,12 @@ export class PoolObjects implements api.ObjectStore {
   readonly #watchers = { commits: new Set<() => void>(), settings: new Set<() => void>() };
 
   constructor(options: PoolObjectsOptions) {
-    const { storage, clock, directories, activeInodes, xattrs } = options;
-    this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock), fullPieces: { count: 0 } };
+    const { storage, clock, directories, activeInodes, xattrs, uploadMemoryBytes } = options;
+    this.#options = {
+      ...options,
+      buffers: new DraftBuffers({ blobBytesMax: storage.blobBytesMax, uploadMemoryBytes }, clock),
+      fullPieces: { count: 0 },
+    };
     this.classes = options.metadataStore.classes;
     this.outbox = options.outbox;
     const history = new History(directories, activeInodes);
@@ -95,6 +100,10 @@ export class PoolObjects implements api.ObjectStore {
 
   get blobBytesMax(): number {
     return this.#options.storage.blobBytesMax;
+  }
+
+  get uploadMemoryBytes(): number {
+    return this.#options.uploadMemoryBytes;
   }
 
   get hasMirrors(): boolean {

@@ -12,6 +12,7 @@ import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { BucketRow, DefaultRetention } from '../../index/schema/bucket-rows.js';
 import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
 import type { DirectDraft, DirectReader } from '../../storage/api/direct.js';
+import type { DraftSizes } from './draft-sizes.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
@@ -445,14 +446,13 @@ export interface ObjectChangeFeed {
   hasLookups(ino: Ino): boolean;
 }
 
-export interface ObjectStore {
+export interface ObjectStore extends DraftSizes {
   readonly accounts: Accounts;
   readonly buckets: Buckets;
   readonly uploads: MultipartUploads;
   readonly versions: Versions;
   readonly classes: ClassNames;
   readonly outbox: Outbox;
-  readonly blobBytesMax: number;
   /** While this is false, so is every result of `isInMirror`. */
   readonly hasMirrors: boolean;
   /** Calls `changed`, which must not throw, at each commit, or at those that change the accounts, buckets, classes or `hasMirrors`. */

@@ -45,6 +45,7 @@ export class LinkedStore {
       channel,
       slabs,
       blobBytesMax: store.blobBytesMax,
+      uploadMemoryBytes: store.uploadMemoryBytes,
       clock,
       counts: (kind) => this.counts[kind],
       generation,

@@ -13,7 +13,11 @@ import { Transfer } from './transfer.js';
 /** Returns a server that does not listen yet. */
 export function createTransferServer(options: DirectStoresOptions): Server {
   const { clock, random } = options;
-  const [stores, buffers, hasher] = [new DirectStores(options), new DraftBuffers(BLOB_BYTES_MAX, clock), new Hasher(clock)];
+  const [stores, buffers, hasher] = [
+    new DirectStores(options),
+    new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, clock),
+    new Hasher(clock),
+  ];
   const resources = { clock, random, stores, buffers, hasher, bufferedBytes: 0 };
   /** The connections whose partners have not arrived yet. The router's limit on transfers bounds them. */
   const single = new Map<string, Socket>();

@@ -3,6 +3,7 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import type { Counts } from '../../../base/data/counts.js';
+import type { DraftSizes } from '../../../namespace/api/draft-sizes.js';
 import { DraftBuffers } from '../../../objects/draft-buffers.js';
 import type { BlobSender } from '../../../storage/api/direct.js';
 import type { Channel } from './channel.js';
@@ -19,10 +20,9 @@ import {
 import type { Handle, StoreCalls } from './protocol.js';
 import { SlabAllocator, type Place, type Slabs } from './shared-memory.js';
 
-export interface LinkOptions {
+export interface LinkOptions extends DraftSizes {
   readonly channel: Pick<Channel<StoreCalls>, 'call' | 'notify' | 'serve'>;
   readonly slabs: Slabs;
-  readonly blobBytesMax: number;
   /** Returns counts that include those of the other workers. */
   readonly counts: (kind: 'uploadBytes' | 'uploads' | 'pieces' | 'directPieces') => Counts;
   readonly clock: Clock;
@@ -53,10 +53,10 @@ export class Link {
   readonly #memory: SlabAllocator;
   #lastHandle = 0;
 
-  constructor({ channel, slabs, blobBytesMax, counts, clock }: LinkOptions) {
+  constructor({ channel, slabs, blobBytesMax, uploadMemoryBytes, counts, clock }: LinkOptions) {
     const [memory, resting] = [(this.#memory = new SlabAllocator(slabs)), { keepMax: 0, clock }];
     this.channel = channel;
-    this.blobs = new DraftBuffers(blobBytesMax, clock, counts('uploadBytes'), counts('uploads'), memory);
+    this.blobs = new DraftBuffers({ blobBytesMax, uploadMemoryBytes }, clock, counts('uploadBytes'), counts('uploads'), memory);
     this.smallBytesMax = Math.min(SMALL_CONTENT_BYTES, blobBytesMax);
     this.small = new BufferPool(this.smallBytesMax, { keepMax: SMALL_BUFFERS_KEPT, resting, memory });
     this.#pieces = new BufferPool(PIECE_BYTES, { keepMax: PIECES_MAX / 4, resting, memory });

@@ -4,6 +4,7 @@ import { MessageStream } from '../../../base/async/message-stream.js';
 import { errnoName, ignoreFailure, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
+import type { DraftSizes } from '../../../namespace/api/draft-sizes.js';
 import type { Limits } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { KeyPair, SharedServing } from '../api/shared-load.js';
@@ -26,7 +27,7 @@ export interface WorkerSettings extends Pick<
   readonly worker: number;
   readonly workers: number;
   readonly limits: Limits;
-  readonly blobBytesMax: number;
+  readonly sizes: DraftSizes;
   readonly ticketKeys: Uint8Array;
   readonly websites: { readonly domain: string | undefined; readonly reserved: readonly string[] } | undefined;
   readonly partition: { readonly socket: string; readonly url: string; readonly hasOthers: boolean } | undefined;

@@ -199,7 +199,8 @@ class WorkerServer implements S3Server {
       this.options;
     const { store, websites, partition, others } = rest;
     return {
-      ...{ build: ownBuild, worker, workers, limits: this.limits, blobBytesMax: store.blobBytesMax, ticketKeys: this.#ticketKeys },
+      ...{ build: ownBuild, worker, workers, limits: this.limits, ticketKeys: this.#ticketKeys },
+      sizes: { blobBytesMax: store.blobBytesMax, uploadMemoryBytes: store.uploadMemoryBytes },
       ...{ encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies },
       keyPair: this.#keyPair,
       websites: websites && { domain: websites.domain, reserved: websites.reserved() },

@@ -56,7 +56,7 @@ export class S3Worker {
     this.#channel.sendNow();
   }
 
-  async #start({ build, worker, workers, blobBytesMax, ticketKeys, websites, partition, ...settings }: WorkerSettings): Promise<void> {
+  async #start({ build, worker, workers, sizes, ticketKeys, websites, partition, ...settings }: WorkerSettings): Promise<void> {
     if (build !== ownBuild) refuse('EPROTO', 'the installed program has changed since the daemon started', 'Run "ostraka restart".');
     const [channel, clock] = [this.#channel, this.#clock];
     // A core dump would hold the names, the content and the access keys of the pool (I13).
@@ -67,7 +67,7 @@ export class S3Worker {
     const store = new RemoteStore({
       channel,
       slabs,
-      blobBytesMax,
+      ...sizes,
       clock,
       counts: (kind) => tables.counts(kind),
       generation: () => tables.generation,
