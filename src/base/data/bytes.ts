@@ -153,7 +153,7 @@ export class ByteWriter {
 
   /** Writes the length as a varint, and then the UTF-8 bytes. */
   text(value: string): this {
-    return this.sized(Buffer.from(value, 'utf8'));
+    return value === '' ? this.varint(0) : this.sized(Buffer.from(value, 'utf8'));
   }
 
   /** Pads with zeros to a multiple of `alignment`. */
