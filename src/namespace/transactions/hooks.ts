@@ -21,8 +21,8 @@ const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) 
   (change, installed) => change.writtenKeys && installed.guardLocks(change),
   // These four do not depend on each other.
   (change) => change.classWatch?.finish(),
-  (change) => change.chargeQuotas(),
-  (change) => change.ownerQuotas.finish(change),
+  (change) => (change.usesQuotas ? change.chargeQuotas() : undefined),
+  (change) => (change.usesOwnerQuotas ? change.ownerQuotas.finish(change) : undefined),
   (change) => change.settleReferences(),
   // An event names the version that the hooks above have given a file, and takes its number from the counters.
   (change, installed) => change.reports && installed.raiseEvents(change, change.reports),

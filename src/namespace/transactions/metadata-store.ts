@@ -244,7 +244,7 @@ export class MetadataStore {
       if (row !== undefined) this.#names.add(parent, name);
       else this.onNameRemoved(parent, name);
     }
-    for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
+    if (change.usesQuotas) for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
     this.#counters = change.counters;
     this.snapshots.totals = change.snapshotTotals;
     for (const ino of change.contents) this.onContent(ino);

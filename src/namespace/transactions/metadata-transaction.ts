@@ -118,9 +118,6 @@ export class MetadataTransaction implements Transaction {
   /** True if the transaction creates or deletes a snapshot. */
   changesSnapshots = false;
   readonly classes: ClassSet;
-  /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
-  readonly quotas: QuotaChange;
-  readonly ownerQuotas: OwnerQuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
   readonly clockWatch: ClockWatch;
@@ -135,7 +132,9 @@ export class MetadataTransaction implements Transaction {
   readonly effects: (() => void)[] = [];
   readonly #tx: Transaction;
   readonly #metadataStore: CommittedState;
-  /** These maps are created on first use, because most transactions need few of them. */
+  /** These are created on first use, because most transactions need few of them. */
+  #quotas: QuotaChange | undefined;
+  #ownerQuotas: OwnerQuotaChange | undefined;
   #references: Map<BlobId, number> | undefined;
   #names: Map<string, NameChange> | undefined;
   #registered: Map<BlobId, PendingBlob> | undefined;
@@ -149,13 +148,29 @@ export class MetadataTransaction implements Transaction {
     this.snapshotTotals = this.snapshots.totals;
     this.classes = metadataStore.classes;
     this.classWatch = this.classes.areUsed ? new ClassWatch(this, metadataStore.locations) : undefined;
-    this.quotas = new QuotaChange(metadataStore.quotas);
-    this.ownerQuotas = new OwnerQuotaChange(metadataStore.ownerQuotas, metadataStore.recordsWriters);
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
     this.clockWatch = metadataStore.clockWatch;
     this.mirrors = metadataStore.mirrors;
     this.reports = metadataStore.hasOutbox ? new KeyReports() : undefined;
     this.mirrorKeys = metadataStore.hasReadOnlyTrees ? [] : undefined;
+  }
+
+  /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
+  get quotas(): QuotaChange {
+    return (this.#quotas ??= new QuotaChange(this.#metadataStore.quotas));
+  }
+
+  get ownerQuotas(): OwnerQuotaChange {
+    return (this.#ownerQuotas ??= new OwnerQuotaChange(this.#metadataStore.ownerQuotas, this.#metadataStore.recordsWriters));
+  }
+
+  /** False if neither the pool nor this transaction has a quota. */
+  get usesQuotas(): boolean {
+    return this.#quotas !== undefined || this.#metadataStore.quotas.size > 0;
+  }
+
+  get usesOwnerQuotas(): boolean {
+    return this.#ownerQuotas !== undefined || this.#metadataStore.ownerQuotas.rows.size > 0;
   }
 
   /** The estimated size of the log entry. */

@@ -409,7 +409,7 @@ export function fresh(
   row.uid = caller.uid;
   row.gid = inherits ? above.gid : caller.gid;
   row.flags = made.flags | (contexts.length > 0 ? INODE_HAS_XATTRS : 0) | (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0);
-  row.quota = change.quotas.effective(above.quota);
+  row.quota = above.quota === 0 ? 0 : change.quotas.effective(above.quota);
   return row;
 }
 

@@ -188,7 +188,7 @@ export class Renames {
     return when(change.inode(ino), (row) => {
       if (row === undefined) return;
       change.putInode(changedInode(row, { parent, cookie, ctime: now }));
-      if (!change.quotas.any) return;
+      if (!change.usesQuotas || !change.quotas.any) return;
       return when(quotaOf(change, parent), (quota) =>
         // A file with several names counts in the quota of one of them, which may be another name.
         when(row.links > 1 && !isDirectory(row.mode) ? quotaOf(change, before) : undefined, (left) =>
