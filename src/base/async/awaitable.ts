@@ -55,15 +55,16 @@ export function withFinally<T>(action: () => Awaitable<T>, end: () => void): Awa
 
 /** Runs `undo` if `action` fails, and passes the error on. */
 export function withRollback<T>(action: () => Awaitable<T>, undo: () => void): Awaitable<T> {
-  let done = false;
-  return withFinally(
-    () =>
-      when(action(), (value) => {
-        done = true;
-        return value;
-      }),
-    () => {
-      if (!done) undo();
-    },
-  );
+  let result: Awaitable<T>;
+  try {
+    result = action();
+  } catch (error) {
+    undo();
+    throw error;
+  }
+  if (!(result instanceof Promise)) return result;
+  return result.catch((error: unknown) => {
+    undo();
+    throw error;
+  });
 }
