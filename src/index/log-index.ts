@@ -13,7 +13,7 @@
  */
 import { assert } from '../base/assert.js';
 import { reportedBug } from '../base/bugs.js';
-import { withFinally, when, type Awaitable } from '../base/async/awaitable.js';
+import type { Awaitable } from '../base/async/awaitable.js';
 import { OperatingError } from '../base/errors.js';
 import type { QuorumLog } from '../quorum/api/quorum-log.js';
 import { Backlog } from './backlog.js';
@@ -23,6 +23,8 @@ import type { ReadableReplica } from './kv/readable-replica.js';
 import { Mutex } from '../base/async/mutex.js';
 import { INDEX_WAITERS_MAX } from '../base/limits.js';
 import { WriteSet } from './kv/write-set.js';
+
+type Body<T> = (tx: Transaction) => Awaitable<T>;
 
 /** One run of a body. Ends with it: a body that lets its transaction escape fails an assertion. */
 class LogTransaction implements Transaction {
@@ -124,28 +126,37 @@ class LogIndex implements IndexStore {
     return this.#log.durable(position ?? this.#log.head.position);
   }
 
-  transact<T>(body: (tx: Transaction) => Awaitable<T>, onCommit?: () => void): Awaitable<Committed<T>> {
+  transact<T>(body: Body<T>, onCommit?: () => void): Awaitable<Committed<T>> {
     return this.#mutex.run(() => this.#run(body, onCommit));
   }
 
-  #run<T>(body: (tx: Transaction) => Awaitable<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T>> {
-    return when(this.#try(body, onCommit), (committed) => committed ?? this.#run(body, onCommit));
-  }
-
-  /** One run of a body; undefined when others committed while it waited for room, so that it must run again. */
-  #try<T>(body: (tx: Transaction) => Awaitable<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T> | undefined> {
+  /** Runs the body and commits. A body that does not wait needs no closure here, because every file operation comes this way. */
+  #run<T>(body: Body<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T>> {
     const tx = new LogTransaction(this.#working);
-    const ran = withFinally(
-      () => body(tx),
-      () => {
-        tx.ended = true;
-      },
-    );
-    return when(ran, (value) => this.#commit(tx.writes, value, onCommit));
+    let ran: Awaitable<T>;
+    try {
+      ran = body(tx);
+    } catch (error) {
+      tx.ended = true;
+      throw error;
+    }
+    if (ran instanceof Promise) return this.#runLater(tx, ran, body, onCommit);
+    tx.ended = true;
+    return this.#commit(tx.writes, ran, body, onCommit);
   }
 
-  /** Appends a write set; undefined when others committed while it waited. */
-  #commit<T>(writes: WriteSet, value: T, onCommit: (() => void) | undefined): Awaitable<Committed<T> | undefined> {
+  async #runLater<T>(tx: LogTransaction, ran: Promise<T>, body: Body<T>, onCommit: (() => void) | undefined): Promise<Committed<T>> {
+    let value: T;
+    try {
+      value = await ran;
+    } finally {
+      tx.ended = true;
+    }
+    return this.#commit(tx.writes, value, body, onCommit);
+  }
+
+  /** Appends the write set of one run of `body`. */
+  #commit<T>(writes: WriteSet, value: T, body: Body<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T>> {
     if (writes.size === 0) {
       onCommit?.();
       return { value, position: 0 };
@@ -154,15 +165,18 @@ class LogIndex implements IndexStore {
     if (writes.payloadBytes > WRITES_BYTES_MAX)
       throw new OperatingError('EFBIG', `a transaction of ${writes.payloadBytes} bytes exceeds the limit of ${WRITES_BYTES_MAX} bytes`);
     const room = this.#room(writes.payloadBytes);
-    return room === undefined ? { value, position: this.#append(writes, onCommit) } : this.#commitLater(writes, value, onCommit, room);
+    if (room === undefined) return { value, position: this.#append(writes, onCommit) };
+    return this.#commitLater(writes, value, body, onCommit, room);
   }
 
+  /** Waits for room without the lock, and runs the body again if another transaction has committed meanwhile. */
   async #commitLater<T>(
     writes: WriteSet,
     value: T,
+    body: Body<T>,
     onCommit: (() => void) | undefined,
     firstRoom: Promise<void>,
-  ): Promise<Committed<T> | undefined> {
+  ): Promise<Committed<T>> {
     const commits = this.#commits;
     for (let room: Promise<void> | undefined = firstRoom; room !== undefined; room = this.#room(writes.payloadBytes)) {
       this.#mutex.unlock();
@@ -172,7 +186,7 @@ class LogIndex implements IndexStore {
         const locked = this.#mutex.lock(true);
         if (locked !== undefined) await locked;
       }
-      if (this.#commits !== commits) return undefined;
+      if (this.#commits !== commits) return this.#run(body, onCommit);
       this.#checkWritable();
     }
     return { value, position: this.#append(writes, onCommit) };

@@ -32,10 +32,23 @@ const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) 
   (change) => change.saveOldRows(),
 ];
 
-/** It makes no promise unless a hook waits. */
-export function runHooks(change: MetadataTransaction, installed: InstalledHooks, next = 0): Awaitable<void> {
-  while (next < HOOKS.length) {
+/** Runs the hooks once the body has ended, and returns the body's result. It makes no promise and no closure unless something waits. */
+export function withHooks<T>(change: MetadataTransaction, installed: InstalledHooks, result: Awaitable<T>, first = 0): Awaitable<T> {
+  if (result instanceof Promise) return resume(change, installed, result, result, first);
+  for (let next = first; next < HOOKS.length;) {
     const done = HOOKS[next++]?.(change, installed);
-    if (done instanceof Promise) return done.then(() => runHooks(change, installed, next));
+    if (done instanceof Promise) return resume(change, installed, done, result, next);
   }
+  return result;
+}
+
+async function resume<T>(
+  change: MetadataTransaction,
+  installed: InstalledHooks,
+  waiting: Promise<unknown>,
+  result: Awaitable<T>,
+  next: number,
+): Promise<T> {
+  await waiting;
+  return withHooks(change, installed, await result, next);
 }

@@ -31,7 +31,7 @@ import { isDirectory } from '../api/modes.js';
 import { INODE_CACHE_MAX } from '../limits.js';
 import { ClassSet } from './class-set.js';
 import { ClockWatch } from './clock-watch.js';
-import { runHooks, type InstalledHooks } from './hooks.js';
+import { withHooks, type InstalledHooks } from './hooks.js';
 import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
@@ -188,22 +188,40 @@ export class MetadataStore {
    * @throws OperatingError as `IndexStore.transact` does; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
-    if (this.withVersionCopies === undefined) return this.#mutex.run(() => this.#changeLocked(body, false));
+    return this.withVersionCopies === undefined ? this.#change(body, false) : this.#changeKeeping(body, this.withVersionCopies);
+  }
+
+  #changeKeeping<T>(
+    body: (change: MetadataTransaction) => Awaitable<T>,
+    withVersionCopies: NonNullable<MetadataStore['withVersionCopies']>,
+  ): Awaitable<Committed<T>> {
     const keeping = (change: MetadataTransaction): Awaitable<T> => {
       change.unlinked = new Set();
       return body(change);
     };
-    return this.withVersionCopies(() => this.#mutex.run(() => this.#changeLocked(keeping, false)));
+    return withVersionCopies(() => this.#change(keeping, false));
   }
 
   /** Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too, and may end that. */
   cleanUp<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
-    return this.#mutex.run(() => this.#changeLocked(body, true));
+    return this.#change(body, true);
+  }
+
+  #change<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
+    return this.#mutex.run(() => this.#changeLocked(body, cleansUp));
   }
 
   #changeLocked<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
     const result = this.#transact(body, cleansUp);
-    if (this.snapshots.newestId === 0 || !(result instanceof Promise)) return result;
+    return this.snapshots.newestId === 0 || !(result instanceof Promise) ? result : this.#savingFirst(result, body, cleansUp);
+  }
+
+  /** Repeats a transaction that needs a row to be saved for a snapshot in a transaction of its own. */
+  #savingFirst<T>(
+    result: Promise<Committed<T>>,
+    body: (change: MetadataTransaction) => Awaitable<T>,
+    cleansUp: boolean,
+  ): Promise<Committed<T>> {
     return result.catch(async (error: unknown) => {
       if (!(error instanceof SaveFirst)) throw error;
       await this.#transact((change) => change.save(error.key), cleansUp);
@@ -216,9 +234,8 @@ export class MetadataStore {
     return this.index.transact(
       (tx) => {
         if (this.#storage.syncBlocked && !cleansUp) throw readOnlyError('EROFS');
-        const change = new MetadataTransaction(this, tx);
-        last = change;
-        return when(body(change), (value) => when(runHooks(change, this.hooks), () => value));
+        last = new MetadataTransaction(this, tx);
+        return withHooks(last, this.hooks, body(last));
       },
       // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under the old version.
       () => {
