@@ -115,13 +115,13 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   /** With `durability=close`, a change must be durable before the caller gets its result. */
   #settled<T>(change: () => Awaitable<Committed<T>>): Awaitable<T> {
     this.#checkWritable();
-    return this.activity.during(() =>
-      when(change(), ({ value, position }) => {
-        const waits = this.#options.settings.durability === 'close' && position > 0;
-        return when(waits ? this.#options.index.durable(position) : undefined, () => value);
-      }),
-    );
+    return this.activity.during(() => when(change(), this.#resultOf));
   }
+
+  readonly #resultOf = <T>({ value, position }: Committed<T>): Awaitable<T> => {
+    const { settings, index } = this.#options;
+    return settings.durability === 'close' && position > 0 ? index.durable(position).then(() => value) : value;
+  };
 
   /**
    * Runs a change that adds to the index. The last space on full disks is kept for deletions.
@@ -209,9 +209,9 @@ export class PoolNamespace extends PublicComponents implements Namespace {
         this.#settled(() => this.locker.setForKernel(ino, chattr, caller.flushKernel)),
         () => this.getattr(ino),
       );
-    return when(lockedFiles.admits(ino, change, handle), (admitted) =>
-      admitted ? attributes.set(ino, change, caller, handle) : this.getattr(ino),
-    );
+    const admits = lockedFiles.admits(ino, change, handle);
+    if (admits === true) return attributes.set(ino, change, caller, handle);
+    return when(admits, (admitted) => (admitted ? attributes.set(ino, change, caller, handle) : this.getattr(ino)));
   }
 
   forget(ino: Ino, count: number, delivered = true): void {

@@ -56,6 +56,7 @@ export function decodeExtent(offset: number, value: Buffer): Extent {
 export function sliceExtent(extent: Extent, start: number, end: number): Extent {
   const skip = start - extent.offset;
   const bytes = end - start;
+  if (bytes === extent.bytes) return extent;
   return extent.kind === 'inline'
     ? { kind: 'inline', offset: start, bytes, data: extent.data.subarray(skip, skip + bytes) }
     : { kind: 'blob', offset: start, bytes, blob: extent.blob, blobOffset: extent.blobOffset + skip };

@@ -96,12 +96,13 @@ export class AttributeChanges {
   }
 
   #change(ino: Ino, dated: Dated, caller: Caller): Awaitable<void> {
-    const { size, times } = dated;
-    const truncated = size === undefined ? undefined : this.#files.truncate(ino, size, caller, times, dated.handle);
-    return when(truncated, () => {
-      const folded = times === undefined || size !== undefined || this.#fold(ino, times);
-      return dated.owned || !folded ? this.#changeRow(ino, dated, folded ? undefined : times, caller) : undefined;
-    });
+    const { size, times, owned } = dated;
+    if (size !== undefined) {
+      const truncated = this.#files.truncate(ino, size, caller, times, dated.handle);
+      return owned ? when(truncated, () => this.#changeRow(ino, dated, undefined, caller)) : truncated;
+    }
+    const folded = times === undefined || this.#fold(ino, times);
+    return owned || !folded ? this.#changeRow(ino, dated, folded ? undefined : times, caller) : undefined;
   }
 
   #changeRow(ino: Ino, { mode, uid, gid, ctime }: Dated, times: GivenTimes | undefined, caller: Caller): Awaitable<void> {
