@@ -2,6 +2,7 @@
 import t from 'tap';
 import { OperatingError } from '../../src/base/errors.js';
 import { LOG_ENTRY_BYTES_MAX } from '../../src/base/limits.js';
+import type { Transaction } from '../../src/index/api/index-store.js';
 import { decodeWrites } from '../../src/index/kv/entry.js';
 import { keyOf } from '../../src/index/kv/keys.js';
 import { createFakeIndex } from './fake-log.js';
@@ -138,4 +139,28 @@ t.test('a transaction that escapes its body is a bug', async (t) => {
   const { store } = createFakeIndex();
   const { value: escaped } = await store.transact(async (tx) => ({ tx }));
   t.throws(() => escaped.tx.put(key(1), Buffer.from('x')), { name: 'AssertionError' });
+});
+
+t.test('a transaction ends with its body, whether that waits or not and succeeds or not', async (t) => {
+  const { store } = createFakeIndex();
+  const refusal = new OperatingError('EEXIST', 'refused');
+  const endings = [
+    () => undefined,
+    () => Promise.reject(refusal),
+    () => {
+      throw refusal;
+    },
+  ];
+  for (const ending of endings) {
+    const escaped: Transaction[] = [];
+    try {
+      await store.transact((tx) => {
+        escaped.push(tx);
+        return ending();
+      });
+    } catch (error) {
+      t.equal(error, refusal);
+    }
+    t.throws(() => escaped[0]?.put(key(1), Buffer.from('x')), { name: 'AssertionError' });
+  }
 });
