@@ -97,20 +97,9 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
   const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
-  const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
+  const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs, uploadMemoryBytes: budget.bytesMax };
   const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });
-  const objects = new PoolObjects({
-    ...common,
-    ...parts,
-    outbox,
-    random,
-    secrets,
-    lockedFiles,
-    stopped,
-    checkWritable,
-    beforeFeature,
-    uploadMemoryBytes: budget.bytesMax,
-  });
+  const objects = new PoolObjects({ ...common, ...parts, outbox, random, secrets, lockedFiles, stopped, checkWritable, beforeFeature });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });

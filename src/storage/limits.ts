@@ -35,6 +35,8 @@ export const SCAN_SMALL_IN_ROW = 4;
 export const SCAN_VERIFIES_IN_FLIGHT_MAX = 4;
 /** The shortest wait before a read is hedged. It is longer than a disk seek, and too short for a user to notice. */
 export const READ_HEDGE_MS_MIN = 30;
+/** A read that has waited this long is hedged even if too many others were. Its disk may hang, and would be waited for until it is offline. */
+export const READ_HEDGE_ALWAYS_MS = 2_000;
 /** The shortest wait before a write counts as late. It is longer than for reads, because cache flushes delay writes now and then. */
 export const WRITE_TIMEOUT_MS_MIN = 250;
 /** Replaces WRITE_TIMEOUT_MS_MIN for a store, which may be much farther away than the other disks and may have to repeat a request. */

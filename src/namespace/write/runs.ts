@@ -25,7 +25,7 @@ export class Runs {
     if (this.#last === undefined || this.#last === writeBuffer || run.length >= WRITE_RUN_WINDOWS) this.#start(writeBuffer);
   }
 
-  /** Starts the windows of a buffer that takes no more writes. */
+  /** Starts the windows of a buffer that is being committed or dropped, or has waited for a commit interval. */
   end(writeBuffer: WriteBuffer): void {
     this.#noteOthers(writeBuffer);
     if (this.#held.has(writeBuffer)) this.#start(writeBuffer);

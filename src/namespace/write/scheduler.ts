@@ -76,7 +76,12 @@ export class CommitScheduler {
     let oldestMs = Infinity;
     for (const active of this.#writeBack.dirty.values()) {
       const { current } = active;
-      if (current === undefined || active.restoring || isScratch(active, current)) continue;
+      if (current === undefined) continue;
+      if (active.restoring || isScratch(active, current)) {
+        // No commit will store its held windows.
+        this.#writeBack.runs.end(current);
+        continue;
+      }
       if (now - current.sinceMs < intervalMs) oldestMs = Math.min(oldestMs, current.sinceMs);
       else if (!this.#due.has(active)) due.push(active);
     }

@@ -14,7 +14,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { TRIAL_MS } from '../../base/limits.js';
 import type { Hedging } from '../../disk/device/stripe.js';
 import { UsualDuration } from '../../base/async/usual-duration.js';
-import { READ_HEDGE_MS_MIN, SLOW_PROBE_INTERVAL_MS } from '../limits.js';
+import { READ_HEDGE_ALWAYS_MS, READ_HEDGE_MS_MIN, SLOW_PROBE_INTERVAL_MS } from '../limits.js';
 
 /** The fraction of all reads that may be hedged. Bursts of up to HEDGES_IN_ROW_MAX are allowed. */
 const HEDGE_SHARE = 0.1;
@@ -92,15 +92,18 @@ export class SlowDisks {
   begin(excused: (waitedMs: number) => boolean): TimedFetch {
     const { clock } = this.#options;
     const startedMs = clock.monotonicMs();
+    let overdueMs = 0;
     const timed = {
       hedged: false,
       hedging: (hurry: () => void): (() => void) => {
         let cancel: Cancel = () => undefined;
         const wait = (): void => {
           cancel = clock.after(this.hedgeDelayMs, () => {
-            if (!excused(clock.monotonicMs() - startedMs)) {
-              if (!timed.hedged && this.#hedges < 1) return;
-              if (!timed.hedged) this.#hedges--;
+            const waitedMs = clock.monotonicMs() - startedMs;
+            const mayHedge = timed.hedged || this.#hedges >= 1 || waitedMs >= READ_HEDGE_ALWAYS_MS;
+            if (mayHedge && !excused(waitedMs)) {
+              if (!timed.hedged && this.#hedges >= 1) this.#hedges--;
+              else if (!timed.hedged) overdueMs = waitedMs;
               timed.hedged = true;
               hurry();
             }
@@ -113,16 +116,16 @@ export class SlowDisks {
         };
       },
       ended: (asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void => {
-        this.#ended(clock.monotonicMs() - startedMs, asked, late);
+        this.#ended(clock.monotonicMs() - startedMs, Math.max(overdueMs, this.hedgeDelayMs), asked, late);
       },
     };
     return timed;
   }
 
-  #ended(ms: number, asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void {
+  #ended(ms: number, hedgedAfterMs: number, asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void {
     this.#hedges = Math.min(HEDGES_IN_ROW_MAX, this.#hedges + HEDGE_SHARE);
     // If the others took as long again, it was not worth it: all are busy, and this is how long reads take now.
-    const worth = late.size > 0 && ms < 2 * this.hedgeDelayMs;
+    const worth = late.size > 0 && ms < 2 * hedgedAfterMs;
     if (!worth) this.#usual.note(ms);
     for (const disk of asked) {
       if (worth && late.has(disk)) continue;

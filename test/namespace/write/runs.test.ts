@@ -3,15 +3,16 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { KiB } from '../../../src/base/limits.js';
 import { WRITE_RUN_WINDOWS } from '../../../src/namespace/limits.js';
+import { ManualClock } from '../../disk/manual-clock.js';
 import { collect, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Test } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 
 const WINDOW = 64 * KiB;
 const STEP = WINDOW / 8;
 
-async function writers(test: Test, count: number, windows: number, budgetWindows: number) {
+async function writers(test: Test, count: number, windows: number, budgetWindows: number, clock?: ManualClock) {
   const storage = new MemoryStorage(WINDOW);
-  const pool = await openPool(test, { storage, settings: { writeBackBytesMax: budgetWindows * WINDOW } });
+  const pool = await openPool(test, { storage, ...(clock && { clock }), settings: { writeBackBytesMax: budgetWindows * WINDOW } });
   const { namespace } = pool;
   const files: { ino: number; handle: number; content: Buffer; at: number }[] = [];
   for (let n = 0; n < count; n++) {
@@ -114,4 +115,15 @@ t.test('the held windows of a removed file are never stored', async (t) => {
   for (const { ino, handle } of files) await namespace.release(ino, handle);
   await setImmediate();
   t.equal(storage.stores, 3);
+});
+
+t.test('an open file without a name, which is never committed, does not keep its windows in memory', async (t) => {
+  const clock = new ManualClock();
+  const { pool, namespace, storage, writeUpTo } = await writers(t, 2, 3, 64, clock);
+  for (const name of ['f0', 'f1']) await namespace.unlink(ROOT, name, root);
+  await writeUpTo(3 * WINDOW);
+  t.equal(storage.stores, 3);
+  await clock.advance(pool.settings.commitIntervalMs);
+  await setImmediate();
+  t.equal(storage.stores, 6);
 });
