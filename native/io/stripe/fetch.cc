@@ -94,8 +94,8 @@ bool FetchJob::plan(std::vector<size_t>& reads, bool& rebuild) {
   for (Piece& piece : pieces_) {
     if (piece.done || !usable(piece.shard)) continue;
     const auto record = static_cast<size_t>(recordOf_[static_cast<size_t>(piece.shard)]);
-    // Only its own read writes into its part of `out`; that it is there and the record still good means that it has arrived.
-    const bool arrived = std::any_of(reads_.begin(), reads_.end(), [&](const Read& read) { return read.target == piece.out; });
+    // Only its own reads write into its part of `out`.
+    const bool arrived = std::any_of(reads_.begin(), reads_.end(), [&](const Read& read) { return read.target == piece.out && read.state == State::kGood; });
     if (arrived) piece.done = true;
     else reads.push_back(addRead(record, piece.from, piece.to, piece.out));
   }
@@ -148,12 +148,25 @@ void FetchJob::advance() {
       if (rebuild) tasks.emplace_back(codec_, std::make_shared<RebuildTask>(self));
       // The extra count keeps other threads from advancing the job until we are done here, even if every push fails at once.
       outstanding_ = tasks.size() + 1;
+      askedMs_ = monotonicMs();
     }
     for (auto& [queue, task] : tasks) queue->push(std::move(task), queue == codec_);
     std::lock_guard<std::mutex> lock(mutex_);
     if (--outstanding_ > 0) return;
   }
   complete();
+}
+
+// A job may give up disks that were only busy, and then depend on one that hangs. The wait doubles, so that it also ends if all are slow.
+bool FetchJob::askAgain(int wanted, const std::array<bool, kShardsMax>& pending) {
+  if (monotonicMs() - askedMs_ < askAgainMs_) return false;
+  std::vector<size_t> givenUp;
+  for (size_t i = 0; i < records_.size(); i++)
+    if (statuses[i] == ETIME && !pending[static_cast<size_t>(records_[i].shard)]) givenUp.push_back(i);
+  if (static_cast<int>(givenUp.size()) < wanted) return false;
+  for (const size_t i : givenUp) statuses[i] = 0;
+  askAgainMs_ *= 2;
+  return true;
 }
 
 void FetchJob::hurry() {
@@ -169,7 +182,7 @@ void FetchJob::hurry() {
     int left = 0;
     for (int shard = 0; shard < shape_.k + shape_.m; shard++)
       if (usable(shard) && !pending[static_cast<size_t>(shard)]) left++;
-    if (left < shape_.k) return;
+    if (left < shape_.k && !askAgain(shape_.k - left, pending)) return;
   }
   for (const auto& task : late) task->finish(ETIME);
 }

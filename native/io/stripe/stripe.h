@@ -132,7 +132,8 @@ class FetchJob : public StripeJob {
   FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, size_t offset,
            uint8_t* out, size_t outBytes);
   void start() override { advance(); }
-  // Fails the running reads with ETIME, provided that k other shards are left. Whatever their threads read later is discarded.
+  // Fails the running reads with ETIME, provided that k other shards are left. After a second, those that it has failed earlier
+  // count too, and are read again. Whatever their threads read later is discarded.
   void hurry() override;
 
  private:
@@ -159,6 +160,7 @@ class FetchJob : public StripeJob {
   void advance();
   // Chooses the next reads. Returns false if the job is over, because the range is complete or cannot be recovered.
   bool plan(std::vector<size_t>& reads, bool& rebuild);
+  bool askAgain(int wanted, const std::array<bool, kShardsMax>& pending);
   bool usable(int shard) const { return recordOf_[shard] >= 0 && statuses[static_cast<size_t>(recordOf_[shard])] == 0; }
   const Read* covering(int shard, size_t from, size_t to) const;
   void splitMissing();
@@ -178,6 +180,9 @@ class FetchJob : public StripeJob {
   // The window that is being rebuilt.
   size_t windowFrom_ = 0;
   size_t windowTo_ = 0;
+  // When the running reads began, and how long they may take before the records that were given up are asked again.
+  int64_t askedMs_ = 0;
+  int64_t askAgainMs_ = 1000;
 };
 
 // Makes new records from existing ones. It reads k sources in the given order, moving on to the next if one is bad. It then computes the

@@ -16,7 +16,7 @@ import { crc32c, encodeShard } from '../../support/simulated/reference-codec.js'
 import type { Disk, DiskFile } from '../../../src/disk/device/disk.js';
 import { frameSeed, type ShardRecord, type StripeGeometry } from '../../../src/disk/device/stripe.js';
 import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
-import { stripeConformance, type StripeSubject } from './stripe-conformance.js';
+import { asksAgain, stripeConformance, type StripeSubject } from './stripe-conformance.js';
 
 const id = '0123456789abcdef0123456789abcdef' as Uuid;
 
@@ -83,6 +83,11 @@ function each(name: string, count: number, run: (t: Test, subject: Subject) => P
     }
   });
 }
+
+void t.test('a read returns to disks that it has given up, if it then depends on one that hangs', async (t) => {
+  const disks = await subject(6);
+  await asksAgain(t, disks).finally(() => disks.cleanUp());
+});
 
 void t.test('conformance', (t) => {
   stripeConformance(t, subject);

@@ -201,6 +201,23 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   await Promise.all(hurried);
 }
 
+/** A read that has given up two busy disks, and then depends on one that hangs, asks the first two again. Only local disks do this. */
+export async function asksAgain(t: Test, subject: StripeSubject): Promise<void> {
+  const shardBytes = 64 * FRAME_BYTES;
+  const { io, geometry, data, records, hold } = await store(t, subject, { k: 4, m: 2, shardBytes }, 4 * shardBytes - 5);
+  const releases = await Promise.all(records.filter(({ shard }) => [0, 1, 4].includes(shard)).map(({ file }) => hold(file)));
+  const out = Buffer.alloc(data.length);
+  const fetching = io.fetch(geometry, records, 0, out, (hurry) => {
+    const timer = setInterval(hurry, 50);
+    return () => clearInterval(timer);
+  });
+  await new Promise((resolve) => setTimeout(resolve, 500));
+  for (const release of releases.splice(0, 2)) release();
+  await fetching;
+  t.ok(out.equals(data), 'the read ends while the third disk still hangs');
+  for (const release of releases) release();
+}
+
 /** A store can stop waiting for a disk. The other disks' records must be intact, and that disk's late write must do no harm. */
 async function givesUp(t: Test, { io, geometry, data, records, hold }: Stored): Promise<void> {
   const [slow, ...others] = records;
