@@ -21,7 +21,8 @@ import { buildClient, measure } from './workloads/client.js';
 import { flameGraph } from './reports/flame-graph.js';
 import { Janitor } from '../support/janitor.js';
 import { processorSeconds, rest } from './measure-group.js';
-import { markdownTable, median } from './reports/report.js';
+import { markdownTable } from './reports/markdown.js';
+import { median } from './reports/report.js';
 import { NullFileSystem, Ostraka } from './subjects/ostraka.js';
 import { lacking } from './subjects/subject.js';
 

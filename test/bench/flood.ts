@@ -11,7 +11,7 @@ import { ACTORS, Legitimate, noTimings, type Timings } from '../support/flood/le
 import { until, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { S3Pool } from '../support/s3-pool.js';
-import { markdownTable } from './reports/report.js';
+import { markdownTable } from './reports/markdown.js';
 
 const WARM_UP_SECONDS = 8;
 

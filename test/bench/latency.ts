@@ -16,7 +16,7 @@ import type { FrontEndReport } from '../../src/monitoring/api/front-end-report.j
 import { STALL_MS } from '../../src/process/loop-delay.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { markdownTable } from './reports/report.js';
+import { markdownTable } from './reports/markdown.js';
 import { load, percentile } from './workloads/user.js';
 
 const { values } = parseArgs({

@@ -5,7 +5,7 @@ import { Command, InvalidArgumentError } from 'commander';
 import { packageRoot } from '../../src/base/package-root.js';
 import type { Teardown } from '../support/pool.js';
 import { S3Pool } from '../support/s3-pool.js';
-import { markdownTable } from './reports/report.js';
+import { markdownTable } from './reports/markdown.js';
 import { measureAccess } from './s3/access.js';
 import { compare, rounded, tablesOf } from './s3/rates.js';
 import { clientOf, SERVER_NAMES, serverNamed, type Running } from './s3/servers.js';

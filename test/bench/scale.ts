@@ -12,7 +12,7 @@ import { packageRoot } from '../../src/base/package-root.js';
 import { sleep } from '../support/pool.js';
 import { buildClient, measure, type Measurement } from './workloads/client.js';
 import { Janitor } from '../support/janitor.js';
-import { markdownTable } from './reports/report.js';
+import { markdownTable } from './reports/markdown.js';
 import { Ostraka } from './subjects/ostraka.js';
 import { dropKernelCaches } from './workloads/workloads.js';
 

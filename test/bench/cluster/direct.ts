@@ -7,7 +7,7 @@ import { Command } from 'commander';
 import { MiB } from '../../../src/base/limits.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { sleep } from '../../support/pool.js';
-import { markdownTable } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
 import { BenchClient } from '../s3/client.js';
 import { ProcessorMeter } from '../s3/usage.js';
 

@@ -15,7 +15,8 @@ import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { putObject, type TestPartition } from '../../support/cluster/partition.js';
 import { sleep, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
-import { markdownTable, median } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
+import { median } from '../reports/report.js';
 import { filledPartition, FOLDERS, meterCheckpoints, OBJECT_BYTES, settleCheckpoint } from './filled-partition.js';
 
 const INCREMENT_PUTS = 256;

@@ -11,7 +11,8 @@ import type { StoreKind } from '../../disk/s3/test-store.js';
 import { sleep, type Teardown } from '../../support/pool.js';
 import { kill, run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
-import { markdownTable, median } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
+import { median } from '../reports/report.js';
 import { BenchClient } from '../s3/client.js';
 import { measureCosts } from './costs.js';
 

@@ -12,7 +12,7 @@ import { GiB, MiB } from '../../../src/base/limits.js';
 import { Janitor } from '../../support/janitor.js';
 import { run } from '../../support/run.js';
 import { rest } from '../measure-group.js';
-import { markdownTable } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
 import { Ostraka } from '../subjects/ostraka.js';
 import { buildClient, measure } from '../workloads/client.js';
 import { makeTree } from '../workloads/tree-input.js';

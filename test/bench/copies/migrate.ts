@@ -12,7 +12,7 @@ import type { Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool, type Credentials } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program } from '../../support/s3-programs.js';
-import { markdownTable } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
 import { Peer } from '../s3/servers.js';
 import { rate, samples } from '../s3/workloads.js';
 import { withTeardown } from '../subjects/teardown.js';

@@ -4,8 +4,6 @@ import { countsTable } from '../subjects/rotating.js';
 import { stepsByFigure } from '../workloads/workloads.js';
 import { markdownTable } from './markdown.js';
 
-export { markdownTable };
-
 /** Goes up when a field changes its meaning. */
 export const REPORT_FORMAT = 1;
 

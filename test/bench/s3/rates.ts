@@ -1,6 +1,7 @@
 /** Compares the rates and the processor times of several servers. */
 import { run } from '../../support/run.js';
-import { markdownTable, median } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
+import { median } from '../reports/report.js';
 import { countsTable, type DiskCounts } from '../subjects/rotating.js';
 import type { Running } from './servers.js';
 import type { ProcessorTime } from './usage.js';

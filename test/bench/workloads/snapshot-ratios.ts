@@ -6,7 +6,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { processorSeconds, rest } from '../measure-group.js';
-import { markdownTable } from '../reports/report.js';
+import { markdownTable } from '../reports/markdown.js';
 import type { Ostraka } from '../subjects/ostraka.js';
 import { measure, type Measurement } from './client.js';
 import { percentile } from './user.js';
