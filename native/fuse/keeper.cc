@@ -122,7 +122,8 @@ class Keeper {
       takeMessages();
       takeSignals();
       int status;
-      if (daemon_ > 0 && waitpid(daemon_, &status, WNOHANG) == daemon_) {
+      for (pid_t ended; (ended = waitpid(-1, &status, WNOHANG)) > 0;) {
+        if (ended != daemon_) continue;
         takeMessages();
         if (!mayGoOn(status)) return status;
         daemon_ = 0;
@@ -277,6 +278,8 @@ int main(int argc, char** argv) {
   closeInherited();
   // In the foreground the mount ends with the command.
   if (getenv("OSTRAKA_FOREGROUND") != nullptr) prctl(PR_SET_PDEATHSIG, SIGTERM);
+  // The first process of a container is the command, which cannot reap the workers of a dead daemon.
+  if (getppid() == 1) prctl(PR_SET_CHILD_SUBREAPER, 1);
   const int status = Keeper(deathsMax, atol(argv[2]), argv + 3).run();
   if (WIFEXITED(status)) return WEXITSTATUS(status);
   const rlimit none = {0, 0};

@@ -44,3 +44,8 @@ export const IAM_NESTING_MAX = 32;
 export const IAM_STEP_BYTES = 128 * 1024;
 /** The sentences in the report of an import, which must fit into one answer. */
 export const IMPORT_NOTES_BYTES_MAX = 256 * 1024;
+
+/** The length of the operator's password, which is that of an S3 secret. */
+export const PASSWORD_BYTES = { min: 8, max: 256 } as const;
+/** The sign-ins that wait for the hash of their password. They take a second together. */
+export const PASSWORD_CHECKS_MAX = 8;

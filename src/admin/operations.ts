@@ -13,6 +13,7 @@ import { backupOperations } from './backups/operations.js';
 import { bucketOperations } from './buckets/operations.js';
 import { classOperations } from './classes/operations.js';
 import { diskOperations } from './disks/operations.js';
+import { doctorOperations } from './doctor/operations.js';
 import { encryptionOperations } from './encryption/operations.js';
 import { whereOperation } from './files/where.js';
 import { jobOperations } from './jobs/operations.js';
@@ -20,9 +21,11 @@ import { lifecycleOperations } from './lifecycle/operations.js';
 import { lockOperations } from './locks/operations.js';
 import { lostOperations } from './lost/operations.js';
 import { migrationOperations } from './migration/operations.js';
+import { alertOperations } from './monitoring/alerts.js';
 import { monitoringOperations } from './monitoring/operations.js';
 import { quotaOperations } from './quotas/operations.js';
 import { serviceOperations } from './service/operations.js';
+import { serverOperations } from './service/server.js';
 import { wholeClusterOperations } from './service/whole-cluster.js';
 import { snapshotOperations } from './snapshots/operations.js';
 import { ssoOperations } from './sso/operations.js';
@@ -34,7 +37,10 @@ import { websiteOperations } from './websites/operations.js';
 
 const ALL = [
   ...serviceOperations,
+  ...serverOperations,
   ...monitoringOperations,
+  ...alertOperations,
+  ...doctorOperations,
   ...wholeClusterOperations,
   ...diskOperations,
   ...jobOperations,

@@ -11,6 +11,8 @@ type Verb = readonly [summary: string, load: (context: Context) => Promise<Decla
 /** The verbs under the headings of the help. They load on demand, because loading all takes longer than most of them run. */
 const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
   'Common commands:': {
+    server: ['run an S3 server on some directories', async () => (await import('./commands/starting/server.js')).server],
+    doctor: ['show what could still lose your files', async () => (await import('./commands/monitoring/doctor.js')).doctor],
     init: ['create a pool from empty directories', async () => (await import('./commands/pools/init.js')).init],
     mount: ['mount a pool', async () => (await import('./commands/mounting/mount.js')).mount],
     serve: ['run a pool without a mount, for S3', async () => (await import('./commands/mounting/mount.js')).serve],
@@ -90,6 +92,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     // The help omits a verb without a summary.
     'mount-helper': ['', async () => (await import('./commands/mounting/mount-helper.js')).mountHelper],
     'unmount-helper': ['', async () => (await import('./commands/mounting/mount-helper.js')).unmountHelper],
+    'server-health': ['', async () => (await import('./commands/starting/server.js')).serverHealth],
     demo: ['', async () => (await import('./commands/mounting/demo.js')).demo],
     'demo-cluster': ['', async () => (await import('./commands/cluster/demo.js')).clusterDemo],
   },

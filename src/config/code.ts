@@ -87,6 +87,7 @@ export function planVoters(
   zones: readonly (string | undefined)[],
   witnesses: number,
   stores: readonly number[] = [],
+  mayAddWitness = true,
 ): VoterPlan {
   const wanted = 2 * code.m + 1;
   const local = [...zones.keys()].filter((index) => !stores.includes(index));
@@ -102,7 +103,7 @@ export function planVoters(
     .flatMap((rank) => local[rank] ?? [])
     .slice(0, wanted - witnesses);
   const voters = data.length + witnesses;
-  const ownWitness = voters < wanted && voters % 2 === 0;
+  const ownWitness = mayAddWitness && voters < wanted && voters % 2 === 0;
   const total = voters + (ownWitness ? 1 : 0);
   return { data: [...data].sort((a, b) => a - b), ownWitness, tolerated: Math.floor((total - 1) / 2) };
 }

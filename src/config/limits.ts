@@ -16,3 +16,8 @@ export const AUDIT_BYTES_DEFAULT = 256 * MiB;
 /** With this size, the smallest file of the audit log still holds the longest line (monitoring/audit/limits.ts). */
 export const AUDIT_BYTES_MIN = 8 * MiB;
 export const AUDIT_BYTES_MAX = 1024 * GiB;
+
+/** A disk with less free space does not get the state directory of a server, because the working replica must be able to grow. */
+export const STATE_FREE_BYTES_MIN = 4 * MiB;
+/** A disk that takes longer to write a small file does not get it either. One that has spun down needs about ten seconds. */
+export const STATE_PROBE_MS = 20_000;

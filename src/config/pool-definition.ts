@@ -22,6 +22,7 @@ import { consoleSettingsSchema, type ConsoleSettings } from './console-settings.
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
 import { readJsonFile, type JsonFile } from './json-file.js';
 import { s3SettingsSchema, websiteSettingsSchema, type S3Settings, type WebsiteSettings } from './s3-settings.js';
+import { serverSettingsSchema } from './server-settings.js';
 import { settingsSchema } from './settings.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
@@ -52,6 +53,8 @@ const definitionSchema = v.strictObject({
   website: v.optional(websiteSettingsSchema),
   /** Present while the console is enabled. */
   console: v.optional(consoleSettingsSchema),
+  /** Present if `ostraka server` has created or imported the pool. */
+  server: v.optional(serverSettingsSchema),
   /** Present if the pool is a partition of a cluster. */
   cluster: v.optional(clusterSettingsSchema),
   /** Present if the pool is encrypted. Commands use `keyFile` if they are given no other key. */

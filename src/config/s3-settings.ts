@@ -13,6 +13,8 @@ import { LIMIT_NAMES, limitMax, type LimitName } from '../frontend/s3/api/load.j
 import { parseNetwork } from '../frontend/s3/policy/scalars.js';
 
 export const DEFAULT_LISTEN = '127.0.0.1:9000';
+/** A container's image sets this variable, because nothing reaches its loopback address. */
+export const s3Listen = (): string => process.env.OSTRAKA_LISTEN || DEFAULT_LISTEN;
 export const DEFAULT_REGION = 'us-east-1';
 
 /** Each worker takes about 50 MiB, and more than this many would wait for the daemon. */

@@ -21,6 +21,8 @@ const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
 const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
 const BACKUP_KEEP_MAX = 1000;
 const UPLOAD_EXPIRY_DAYS_MAX = 3650;
+/** A longer interval would raise the alert `scrub-overdue`. */
+export const SCRUB_DAYS_MAX = 35;
 const SWITCH = new Map(Object.entries({ on: true, yes: true, true: true, 1: true, off: false, no: false, false: false, 0: false }));
 
 /** The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not dropped. */
@@ -37,6 +39,8 @@ export const settingsSchema = v.strictObject({
   /** The zstd level, or 0 for no compression. */
   compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
   dedup: v.optional(v.boolean()),
+  /** 0 means that the daemon starts no scrubs. */
+  scrubIntervalMs: v.optional(v.union([v.literal(0), v.pipe(integer(DAY_MS, SCRUB_DAYS_MAX * DAY_MS), v.multipleOf(DAY_MS))])),
   /** 0 means that multipart uploads expire only by lifecycle rules. */
   uploadExpiryDays: v.optional(integer(0, UPLOAD_EXPIRY_DAYS_MAX)),
 });
@@ -57,6 +61,7 @@ export const defaultSettings: Settings = {
   storeTimeoutMs: storeLimits.TIMEOUT_MS,
   compressionLevel: 0,
   dedup: false,
+  scrubIntervalMs: 0,
   uploadExpiryDays: 0,
 };
 
@@ -233,6 +238,19 @@ export const settingKeys: readonly SettingKey[] = [
       return checked(this, text, SWITCH.get(plainText(text).toLowerCase()));
     },
     format: ({ dedup }) => (dedup ? 'on' : 'off'),
+  },
+  {
+    key: 'scrub-interval',
+    field: 'scrubIntervalMs',
+    summary: 'how often the daemon starts a scrub while the pool is mounted or served',
+    values: `whole days from 1d to ${SCRUB_DAYS_MAX}d, such as 30d or 2w, or off`,
+    live: true,
+    parse(text) {
+      const word = plainText(text).toLowerCase();
+      const ms = durationMs(new Map(Object.entries({ daily: '1d', weekly: '7d', monthly: '30d' })).get(word) ?? text) ?? 0;
+      return checked(this, text, word === 'off' ? 0 : ms > 0 ? ms : undefined);
+    },
+    format: ({ scrubIntervalMs }) => (scrubIntervalMs === 0 ? 'off' : `${scrubIntervalMs / DAY_MS}d`),
   },
   {
     key: 'upload-expiry',

@@ -1,5 +1,6 @@
 /** Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only if it is enabled. */
 import { shareObject } from '../admin/access/operations.js';
+import { OperatorAccount } from '../admin/access/operator-account.js';
 import type { LoginReport } from '../admin/api/host.js';
 import { type Call, isChange, ACCESS } from '../admin/api/operation.js';
 import type { OperationTable } from '../admin/api/table.js';
@@ -48,6 +49,7 @@ function partitionFor({ operation: { route }, request }: Call, chosen: number): 
 }
 
 export class ConsoleService extends ConsoleRunner<ConsoleServer> {
+  readonly operator: OperatorAccount;
   readonly #options: ConsoleServiceOptions;
   readonly #readiness: Readiness;
 
@@ -55,6 +57,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
     const { cluster } = options.definition;
     super(options, (settings) => this.#listen(settings), cluster && { console: BEHIND_NODES });
     this.#options = options;
+    this.operator = new OperatorAccount(options.pool.index);
     this.#readiness = new Readiness(options.status, systemClock);
   }
 
@@ -113,6 +116,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
     const region = (): string => s3.report?.region ?? DEFAULT_REGION;
     return {
       api,
+      operator: this.operator,
       control: async (message, connection, actor, chosen) => {
         const call = { ...table.parse(message), connection, caller: callerOf(actor) };
         if (!ACCESS[call.operation.access].console)

@@ -53,6 +53,7 @@ import { openLocalPool } from './open-local-pool.js';
 import type { DaemonOptions, HandedOver } from './options.js';
 import { S3Service } from './s3-service.js';
 import { createSchedules, type Schedules } from './schedules.js';
+import { withServer } from './server-service.js';
 
 export class Daemon {
   readonly #closingBegun = new Deferred();
@@ -149,8 +150,20 @@ export class Daemon {
     const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
     const schedules = (this.#schedules = createSchedules({ ...options.environment, pool, log }, audit, () => s3.settings, front));
     const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
-    const fixed = { ...services, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };
-    const service = this.#service(pool, s3, monitoring);
+    const [{ operator }, isServer] = [monitoring.web, definition.server !== undefined];
+    const fixed = {
+      ...services,
+      status,
+      operator,
+      isServer,
+      pool,
+      store,
+      clock: systemClock,
+      log,
+      scopes: scopeNames(table),
+      checkNewDisk,
+    };
+    const service = withServer(this.#service(pool, s3, monitoring), { folders, definition, pool, operator });
     const local = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
       if (this.#closing !== undefined && operation.whileStopping !== true)
         throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
@@ -193,7 +206,7 @@ export class Daemon {
   async #startObjectChanges(): Promise<void> {
     this.#schedules?.lifecycle.task.start();
     void this.#schedules?.targets.start();
-    if (!this.#options.mountOptions.readOnly) this.#schedules?.backups.start();
+    if (!this.#options.mountOptions.readOnly) for (const each of [this.#schedules?.backups, this.#schedules?.scrubs]) each?.start();
     this.#schedules?.migrations.start();
     await this.#s3?.start();
     await this.#monitoring?.startServing();
@@ -201,13 +214,14 @@ export class Daemon {
 
   async #stopObjectChanges(): Promise<void> {
     await this.#schedules?.migrations.stop();
-    const { lifecycle, backups, targets } = this.#schedules ?? {};
+    const { lifecycle, backups, targets, scrubs } = this.#schedules ?? {};
     await Promise.all([
       this.#s3?.stop(),
       this.#monitoring?.stopServing(),
       lifecycle?.stop(),
       backups?.stop(),
       targets?.stop(),
+      scrubs?.stop(),
       this.#tasks.interrupt(),
     ]);
   }
@@ -463,6 +477,7 @@ export class Daemon {
       configureWebsites: (settings) => s3.configureWebsites(settings),
       configureConsole: (settings) => monitoring.configureConsole(settings),
       login: (origin) => monitoring.login(origin),
+      alerts: monitoring.alerts,
       clusterReport: () => refuse('EINVAL', 'the pool is not a cluster'),
     };
   }

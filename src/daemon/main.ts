@@ -18,6 +18,7 @@ import { nodeNotRunning } from '../config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../config/folders.js';
 import { parseMountOptions } from '../config/mount-options.js';
 import { readDefinition } from '../config/pool-definition.js';
+import { settleState } from '../config/state-on-disks.js';
 import { summaryOf, type StatusReport } from '../monitoring/api/status-report.js';
 import type { OfflineLead } from '../node/partition/lead-offline.js';
 import { concealedLog } from '../process/concealed-log.js';
@@ -178,7 +179,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
   const lasting = work === undefined || work === SERVE;
-  const folders = ownFolders();
+  const folders = await settleState(ownFolders(), name);
   let keys: PoolKeys | undefined;
   let isEncrypted = false;
   const log = concealedLog(await stderrLog(name, poolPaths(folders, name).log), () => isEncrypted);

@@ -1,9 +1,10 @@
 /** The services through which an operator watches a running pool. `Daemon` starts and stops them. */
-import type { Origin, LoginReport } from '../admin/api/host.js';
+import type { Origin, LoginReport, ReceiverStore } from '../admin/api/host.js';
 import { systemClock } from '../base/async/clock.js';
 import { refuse } from '../base/errors.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
 import { EventService } from '../monitoring/alerts/event-service.js';
+import { changeReceivers } from '../monitoring/alerts/receivers.js';
 import type { ConsoleReport } from '../monitoring/api/server-report.js';
 import type { TrafficHistory } from '../monitoring/api/traffic-report.js';
 import { ownCaller } from '../monitoring/audit/caller.js';
@@ -19,6 +20,10 @@ export class Monitoring {
   readonly web: ConsoleService;
   /** Unlike the others, it also runs while the pool is open for one command. */
   readonly events: EventService;
+  readonly alerts: ReceiverStore = {
+    receivers: async () => ({ items: await this.events.receivers() }),
+    changeReceivers: (edit) => changeReceivers(this.#options.folders, this.#options.definition.name, edit),
+  };
   readonly #options: MonitoringOptions;
   #metrics: Promise<PoolMetrics> | undefined;
   #starting: Promise<void> | undefined;

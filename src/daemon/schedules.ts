@@ -1,16 +1,18 @@
 /** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
 import type { Host } from '../admin/api/host.js';
+import type { Task } from '../base/tasks/task.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
 import type { AuditLog } from '../monitoring/audit/audit-log.js';
 import type { PartitionFront } from '../node/partition/front.js';
 import { BackupService } from '../backup/backup-service.js';
 import { sentBases } from '../backup/sent-bases.js';
+import { scrubSchedule } from '../pool/jobs/scrub-schedule.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
 import { MigrationService, type MigrationOptions } from '../migration/migration-service.js';
 import { TargetService } from '../targets/target-service.js';
 
-export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'>;
+export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & { readonly scrubs: Task };
 
 export function createSchedules(
   { pool, clock, random, log }: MigrationOptions,
@@ -38,6 +40,7 @@ export function createSchedules(
       gate,
       bases: () => sentBases(pool.index),
     }),
+    scrubs: tasks.group(parts).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
     backups: new BackupService({ ...parts, blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true }),
     targets: new TargetService({ ...parts, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
     migrations: new MigrationService(parts),

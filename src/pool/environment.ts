@@ -141,7 +141,7 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     ...creationEnvironment(log, keys),
     stripeIo: new MixedStripeIo(new NativeStripeIo(code)),
     chunkCodec: threadedCodec,
-    machineShare: machineShareFile(machineSharePath(folders, poolId)),
+    machineShare: { ...machineShareFile(machineSharePath(folders, poolId)), isTemporary: definition.server !== undefined },
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),
     async loadOutages() {

@@ -17,6 +17,7 @@ import { nativeIo } from '../base/native/native-io.js';
 import { openToAppend } from '../base/owned-files.js';
 import { packageRoot } from '../base/package-root.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
+import { settleState } from '../config/state-on-disks.js';
 import { errorSchema, errorFrom } from './error-message.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR, KEY_NAME } from './key-descriptor.js';
 import { ownHeapOption } from './own-memory.js';
@@ -81,6 +82,10 @@ export interface LaunchOptions {
   readonly foreground: boolean;
   /** Whether the daemon logs to its file instead of this process's standard error. By default it does unless it is in the foreground. */
   readonly logsToFile?: boolean;
+  /** In the foreground, it logs to standard output instead. */
+  readonly logsToOutput?: boolean;
+  /** Stops the daemon, also while it starts. */
+  readonly signal?: AbortSignal;
   /** Called before each slow step of the start. */
   readonly progress: (text: string) => void;
 }
@@ -162,7 +167,7 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
 export async function becomeDaemon(
   options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work' | 'keys'>,
 ): Promise<OperatingError> {
-  await ensureFolder(options.folders.state, false).catch(unlessDiskRefuses);
+  await ensureFolder((await settleState(options.folders, options.pool)).state, false).catch(unlessDiskRefuses);
   const io = nativeIo();
   // This setting survives execve(2). See `launchDaemon` for its purpose.
   io.setIoFlusher();
@@ -185,11 +190,12 @@ export async function becomeDaemon(
  * @throws OperatingError the daemon's error, or EIO if it died while starting
  */
 export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
-  const { folders, pool, foreground, mountpoint, logsToFile = !foreground } = options;
+  const { pool, foreground, mountpoint, logsToFile = !foreground, signal } = options;
+  const folders = await settleState(options.folders, pool);
   await ensureFolder(folders.state, false).catch(unlessDiskRefuses);
   const logPath = logsToFile ? poolPaths(folders, pool).log : undefined;
   const log = logPath === undefined ? undefined : await openLog(logPath, options.progress);
-  const output = log?.fd ?? (logsToFile ? 'ignore' : 'inherit');
+  const output = log?.fd ?? (logsToFile ? 'ignore' : options.logsToOutput === true ? process.stdout.fd : 'inherit');
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
   // privilege, and is skipped without it.
   nativeIo().setIoFlusher();
@@ -207,6 +213,9 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   });
   if (key !== undefined) closeSync(key);
   const ended = endOf(child);
+  const stop = (): void => void child.kill('SIGTERM');
+  if (signal?.aborted === true) stop();
+  signal?.addEventListener('abort', stop);
   const ready = await new Promise<Extract<LaunchMessage, { ready: unknown }>['ready']>((resolve, reject) => {
     child.on('error', (error) => {
       reject(asOperatingError(error, { path: program, hint: 'A part of Ostraka is missing: install or build it again.' }));
@@ -240,7 +249,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
     messages: ready.messages,
     endpoint: ready.endpoint,
     logPath,
-    stop: () => child.kill('SIGTERM'),
+    stop,
     disconnect,
     unref,
     ended,

@@ -7,6 +7,7 @@ import type { ClusterReport } from '../../cluster/api/cluster-report.js';
 import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import type { ConsoleSettings } from '../../config/console-settings.js';
 import type { S3Settings, WebsiteSettings } from '../../config/s3-settings.js';
+import type { ServerOptions } from '../../config/server-settings.js';
 import type { Mount } from '../../frontend/api/mount.js';
 import type { EventService } from '../../monitoring/alerts/event-service.js';
 import type { Receiver, ReceiverEdit } from '../../monitoring/alerts/receivers.js';
@@ -68,15 +69,29 @@ export interface Service {
   clusterReport(): Promise<ClusterReport>;
   /** Only a node has it. */
   readonly whole?: WholeCluster;
+  /** Only a daemon has these two. */
+  readonly alerts?: ReceiverStore;
+  readonly server?: ServerControl;
+}
+
+export interface ReceiverStore {
+  receivers(): Promise<{ items: (ReceiverReport & DeliveryReport)[] }>;
+  changeReceivers(edit: ReceiverEdit): Promise<Receiver>;
+}
+
+export interface ServerControl {
+  /** Resolves with warnings. */
+  start(user: string, password: string, options: ServerOptions): Promise<string[]>;
+  /** It does nothing unless the pool is that of `ostraka server`. */
+  store(): Promise<void>;
 }
 
 /** All partitions and nodes of a cluster, as any node reaches them. */
-export interface WholeCluster {
+export interface WholeCluster extends ReceiverStore {
   status(): Promise<Whole.ClusterStatus>;
   audit(request: Whole.ClusterAuditRequest): Promise<Whole.ClusterAudit>;
   events(request: Whole.ClusterEventsRequest): Promise<Whole.ClusterEvents>;
   receivers(): Promise<{ items: (ReceiverReport & DeliveryReport)[]; missing: Whole.Missing[] }>;
-  changeReceivers(edit: ReceiverEdit): Promise<Receiver>;
   testReceivers(id: number | undefined): Promise<{ items: (AlertTest & { node: string })[]; missing: Whole.Missing[] }>;
   /** Changes the schedule that new partitions adopt. */
   changeSchedule(counts: ScheduleChange): Promise<Schedule>;
@@ -114,6 +129,11 @@ export interface Host {
   readonly migrations: MigrationService;
   readonly events: EventService;
   readonly audit: AuditLog;
+  readonly status: () => Promise<StatusReport>;
+  /** The console's operator. */
+  readonly operator: { set(wanted?: { readonly name: string; readonly password: string }): Promise<void> };
+  /** The pool is that of `ostraka server`. */
+  readonly isServer: boolean;
   readonly metrics: { text(): Promise<string>; history(after: number | undefined): Promise<TrafficHistory> };
   /** The names that a token's scope may have, each with whether a pattern can stand for it. */
   readonly scopes: ReadonlyMap<string, boolean>;

@@ -9,7 +9,7 @@ export type AnyRequest = Fields & { readonly verb: string };
 /**
  * Who may call an operation besides the control socket. A stolen session or token must not be able to run a program, or to change who can
  * reach or unlock the pool. A token may therefore call a `named` operation only if its scope has that very name. A
- * `socket` operation carries raw bytes, which only the control socket can.
+ * `socket` operation carries raw bytes, which only the control socket can, or is a step of a command on the pool's own machine.
  */
 export const ACCESS = {
   console: { console: true, named: false },

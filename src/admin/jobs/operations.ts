@@ -2,9 +2,12 @@
 import * as v from 'valibot';
 import { count, decimal, flag, text, about, texts, integer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
+import { DAY_MS, DAY_SECONDS } from '../../base/limits.js';
+import { SCRUB_DAYS_MAX } from '../../config/settings.js';
 import type { JobOptions } from '../../durability/jobs/job.js';
 import { jobReportSchema } from '../../monitoring/api/status-report.js';
 import { CONTROL_NAME } from '../../namespace/api/namespace.js';
+import { nextScrub } from '../../pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../pool/pool.js';
 import { probeDisksNow } from '../api/members.js';
 import { nothing, operation } from '../api/operation.js';
@@ -111,6 +114,20 @@ export const jobOperations = [
     async run({ pool }, { enabled }) {
       await pool.changeSettings({ dedup: enabled });
       return {};
+    },
+  }),
+  operation({
+    name: 'scrub-schedule',
+    summary: 'Change the setting `scrub-interval` if `days` is given, and report it',
+    access: 'console',
+    changes: ({ days }) => days !== undefined,
+    request: { days: about('0 turns the schedule off.', v.optional(integer(0, SCRUB_DAYS_MAX))) },
+    answer: v.object({ days: count, next_at: about('When the next scrub is due, in seconds since 1970.', v.nullable(count)) }),
+    audit: { fields: ['days'] },
+    async run({ pool, clock }, request) {
+      if (request.days !== undefined) await pool.changeSettings({ scrubIntervalMs: request.days * DAY_MS });
+      const days = pool.settings.scrubIntervalMs / DAY_MS;
+      return { days, next_at: days === 0 ? null : nextScrub(pool.jobs.history('scrub'), days * DAY_SECONDS, clock.now().seconds) };
     },
   }),
   operation({

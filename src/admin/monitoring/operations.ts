@@ -68,7 +68,7 @@ export const monitoringOperations = [
   operation({
     name: 'alert-test',
     summary: 'Send a test message to one alert receiver, or to all',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { id: v.optional(integer(1)) },
     answer: v.array(alertTestSchema),

@@ -10,6 +10,7 @@ import { placeOpener, resolvePlace } from '../../disk/places.js';
 import { isMarked } from '../../disk/identity/unfinished.js';
 import type { Folders } from '../../config/folders.js';
 import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { newestState } from '../../config/state-on-disks.js';
 import { findForeignDisks } from '../../pool/pool-disks.js';
 import { refuseMountedPool } from '../client/pool-status.js';
 import { notEncrypted } from '../../pool/key-check.js';
@@ -23,6 +24,8 @@ export interface ImportOptions {
   readonly verifyKey?: (definition: PoolDefinition, superblocks: readonly Superblock[]) => Promise<void>;
   /** The key file that the definition of an encrypted pool is to name. */
   readonly keyFile?: string | undefined;
+  /** The state directory of `ostraka server`. By default, a pool that has one on a disk keeps it. */
+  readonly stateFolder?: string | undefined;
 }
 
 export interface Imported {
@@ -60,6 +63,7 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
   checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);
   const name = chosen ?? membership.poolName;
+  const stateFolder = options.stateFolder ?? (await newestState([...pool.found.values()]));
   const define = (known?: PoolDefinition): PoolDefinition => {
     if (known !== undefined && known.poolId !== membership.poolId)
       throw new OperatingError('EEXIST', `another pool is already named "${name}"`, {
@@ -80,6 +84,8 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
       ...(known?.synced !== undefined && { synced: known.synced }),
       lastMountpoint: known?.lastMountpoint ?? null,
       ...(known?.s3 !== undefined && { s3: known.s3 }),
+      ...(known?.website !== undefined && { website: known.website }),
+      ...serverOf(known, stateFolder),
       ...(known?.console !== undefined && { console: known.console }),
       ...(encrypted && { encryption: { keyFile: options.keyFile ?? known?.encryption?.keyFile } }),
     };
@@ -91,6 +97,14 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
   if (existing === undefined) await addDefinition(folders, definition);
   else definition = await changeDefinition(folders, name, define);
   return { definition, missing: missing.map(({ directory }) => directory) };
+}
+
+/** A pool that this machine knows without a server keeps its state directory, which may hold a witness. */
+function serverOf(known: PoolDefinition | undefined, found: string | undefined): Pick<PoolDefinition, 'server'> {
+  const stateFolder = found ?? known?.server?.stateFolder;
+  return stateFolder === undefined || (known !== undefined && known.server === undefined)
+    ? {}
+    : { server: { ...known?.server, stateFolder } };
 }
 
 /** The definition must not be made from the membership of another history. */

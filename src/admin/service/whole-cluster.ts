@@ -52,9 +52,9 @@ export const wholeClusterOperations = [
     request: newReceiverFields,
     answer: receiverReportSchema,
     audit: { fields: ['type', 'level'], answer: ['id', 'receiver'] },
-    run: (service, { type, target, format, level }) =>
+    run: (service, { type, target, format, level, smtp }) =>
       clusterOf(service)
-        .changeReceivers(adding({ type, target, format, level, addedAt: systemClock.now().seconds }))
+        .changeReceivers(adding({ type, target, format, level, smtp, addedAt: systemClock.now().seconds }))
         .then(receiverReport),
   }),
   clusterOperation({
@@ -85,7 +85,7 @@ export const wholeClusterOperations = [
   clusterOperation({
     name: 'alert-test-all',
     summary: "Have every node send a test message to one of the cluster's alert receivers, or to all",
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { id: v.optional(integer(1)) },
     answer: v.object({ items: v.array(v.object({ ...alertTestSchema.entries, node: text })), missing: missingSchema }),

@@ -23,6 +23,7 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'sso-edit': OF_PROVIDER,
   'sso-set': OF_PROVIDER,
   'console-login': { '*': [] },
+  'console-password': { '*': [] },
   // These decide who can read files that exist already.
   'bucket-create': { 'bucket-set': ['directory'] },
   'website-set': { 'bucket-set': ['servePrivateFiles'] },

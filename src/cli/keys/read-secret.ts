@@ -127,6 +127,25 @@ async function askTwice(context: KeyContext, option: string): Promise<Secret> {
   return refuse('EINVAL', 'the two passphrases differ', 'Nothing was changed. Run the command again.');
 }
 
+/**
+ * Reads a password from `file`, or from the terminal. Space around it is dropped.
+ * @param option the option that names the file
+ */
+export async function readPassword(context: KeyContext, file: string | undefined, option: string, asks: 'once' | 'twice'): Promise<string> {
+  if (!isTyped(context, file)) {
+    const secret = await readSecretFile(file).catch((thrown: unknown) => {
+      const { code, message, path } = asOperatingError(thrown);
+      throw new OperatingError(code, message.replace('the key file', `the file of ${option}`), { path });
+    });
+    return secret.reveal().toString().trim();
+  }
+  const { output } = context;
+  if (!output.interactive) refuse('EINVAL', 'there is no terminal on which to ask for the password', `Give ${option} FILE.`);
+  const password = (await output.askSecret(asks === 'once' ? 'Password of the account: ' : 'New password: ')) ?? '';
+  if (asks === 'twice' && password !== (await output.askSecret('Repeat the new password: '))) refuse('EINVAL', 'the two passwords differ');
+  return password.trim();
+}
+
 export const REMEMBER_HELP = "store the key file's path in the pool's definition, so that later commands need no --key-file";
 
 /**

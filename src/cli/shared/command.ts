@@ -1,6 +1,7 @@
 /** Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs. */
 import { Argument, Option, type Command } from 'commander';
 import type { Requester } from '../../admin/operations.js';
+import { foldersOfPool } from '../../config/state-on-disks.js';
 import type { Context } from './context.js';
 import type { Takes, Given, Parameter } from './parameters.js';
 import { resolveArguments } from './pool-arguments.js';
@@ -45,7 +46,8 @@ type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<un
 export type Declared = (parent: Command, context: Context, hidden?: boolean) => Command;
 
 /** These verbs never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help omits it. */
-const NEEDS_NO_KEY = /^(unmount|restart|status|list|iostat|sync|demo|events|alert|install-helper|completion|systemd uninstall)\b/;
+const NEEDS_NO_KEY =
+  /^(unmount|restart|status|list|iostat|sync|demo|events|alert|install-helper|completion|server-health|systemd uninstall)\b/;
 
 const titleOf = (command: Command): string => (command.parent?.parent ? `${titleOf(command.parent)} ` : '') + command.name();
 
@@ -158,8 +160,9 @@ async function begin(context: Context, chosen: Command, parameters: readonly Add
     if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
   const remote = endpoint === undefined ? undefined : (await import('./remote.js')).remotePools(context.output, endpoint);
   const pool = typeof given.pool === 'string' ? given.pool : '';
+  const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const session: Session = {
-    ...{ ...context, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] },
+    ...{ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] },
     get context() {
       return session;
     },

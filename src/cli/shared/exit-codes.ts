@@ -10,7 +10,7 @@ export const exitCodes = {
   refused: { code: 4, meaning: 'refused to protect data: in use, not empty, mounted, or in another pool' },
   disks: { code: 5, meaning: 'a problem with the disks: too few, damaged, full or unreadable' },
   permission: { code: 6, meaning: 'permission denied' },
-  found: { code: 7, meaning: 'check found a fault that remains, or status --check an unhealthy pool' },
+  found: { code: 7, meaning: 'check, doctor or status --check found a fault or a risk that remains' },
   repaired: { code: 8, meaning: 'check found faults and repaired all of them' },
   denied: { code: 9, meaning: 'policy test found that the request would be denied' },
   incomplete: { code: 10, meaning: 'a migration, copy or restore left out the items that it lists' },

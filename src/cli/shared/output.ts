@@ -60,8 +60,8 @@ export class Output {
   }
 
   /** Prints sentences, wrapped on a terminal. A command that the user should copy belongs in `line`. */
-  paragraph(text: string): void {
-    this.#printRendered(this.#wrapped(text, 0));
+  paragraph(text: string, indent = 0): void {
+    this.#printRendered(this.#wrapped(text, indent).map((line) => ' '.repeat(indent) + line));
   }
 
   /** Prints the text of a file, such as a unit, whose format has already quoted the names in it. Only a terminal gets it escaped. */

@@ -29,8 +29,18 @@ export const UNFINISHED_FILE = `${SUPERBLOCK_FILE}.new`;
 const LOCK_FILE = 'ostraka.lock';
 /** The marker file that exists while a disk's pool is being created (unfinished.ts). */
 export const UNFINISHED_MARK = 'ostraka.unfinished';
+/** The state directory of `ostraka server`, which one of the pool's disks has. */
+export const STATE_DIRECTORY = 'ostraka.state';
 /** The names allowed in a directory that becomes a disk. They hold nothing of value, and an interrupted `init` can leave them. */
-const IGNORED_NAMES: ReadonlySet<string> = new Set(['lost+found', LOCK_FILE, UNFINISHED_FILE, UNFINISHED_MARK, RESERVE_FILE, TRIAL_FILE]);
+const IGNORED_NAMES: ReadonlySet<string> = new Set([
+  'lost+found',
+  LOCK_FILE,
+  UNFINISHED_FILE,
+  UNFINISHED_MARK,
+  RESERVE_FILE,
+  TRIAL_FILE,
+  STATE_DIRECTORY,
+]);
 /** Most superblocks are shorter than this, so one read gets them. */
 const FIRST_READ_BYTES = 4096;
 const SLOT_OFFSETS = [0, SLOT_BYTES] as const;

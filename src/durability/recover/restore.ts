@@ -21,6 +21,7 @@ import {
   SETTING_ROWS_MAX,
   settingRange,
   settingsRevisionOf,
+  operatorKey,
   tokensKey,
   unstatedLoansKey,
   unverifiedLoansKey,
@@ -128,8 +129,9 @@ export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
 export async function finishRestore(index: IndexStore, epoch: number, hadLoans = false): Promise<void> {
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
-    // An older index may hold a token that was revoked later.
+    // An older index may hold a token or a password that was revoked later.
     tx.delete(tokensKey());
+    tx.delete(operatorKey());
     await markRestored(tx, epoch);
     if (hadLoans || (await tx.get(featureKey('loans'))) !== undefined)
       for (const key of [unverifiedLoansKey(), unstatedLoansKey()]) tx.put(key, encodeSetting(String(epoch)));

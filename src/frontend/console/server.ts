@@ -17,7 +17,7 @@ import { ConsoleSite } from './site.js';
 export async function startConsole(options: ConsoleOptions): Promise<ConsoleServer> {
   const { namespace, clock, random, backend } = options;
   const store = namespace.objects;
-  const sessions = new Sessions(store.accounts, clock, random);
+  const sessions = new Sessions(store.accounts, clock, random, options.backend.operator);
   const connections = new ControlConnections(clock);
   const files = new FileRoutes(options);
   const routes = [...ownRoutes(backend, connections), ...files.routes];

@@ -12,10 +12,13 @@ import { LINK_SECONDS, LINKS_MAX, OWNER_SESSIONS_MAX, SESSION_SECONDS, SESSIONS_
 import type { SignInRequest, SsoReturn } from './api/messages.js';
 import type { LocalUser, Session } from './api/route.js';
 import { digestOf, newSecret } from './api/secrets.js';
+import type { OperatorPassword } from './api/server.js';
 
 export interface OpenSession extends Session {
   /** A person has only a name. */
   readonly operator: Partial<LocalUser> | undefined;
+  /** That of the operator's password, if the session began with it. */
+  readonly revision?: number | undefined;
   readonly cookie: string;
   readonly token: string;
   readonly ticket: string;
@@ -32,6 +35,7 @@ export class Sessions {
     private readonly accounts: Pick<AccountView, 'accessKey' | 'user'> & WebDirectory,
     private readonly clock: Pick<Clock, 'now'>,
     private readonly random: Random,
+    private readonly password?: OperatorPassword,
   ) {}
 
   createLink(user: LocalUser): { secret: string; expiresSeconds: number } {
@@ -52,6 +56,13 @@ export class Sessions {
     const key = this.accounts.accessKey(request.access_key.trim());
     const matches = digestOf(request.secret_key.trim()) === digestOf(key?.secret ?? '');
     return key !== undefined && matches && activeUser(this.accounts, key, this.#now) ? this.#start(undefined, key.id) : undefined;
+  }
+
+  /** Returns undefined unless these are the operator's name and password. @throws OperatingError EAGAIN */
+  async signInOperator(name: string, password: string): Promise<OpenSession | undefined> {
+    const revision = this.password?.revision;
+    if ((await this.password?.accepts(name, password)) !== true) return undefined;
+    return this.#start({ user: name.trim() }, undefined, undefined, revision);
   }
 
   /** Starts the session of a person whom a provider has identified. @throws OperatingError EACCES, E2BIG, EAGAIN */
@@ -90,10 +101,10 @@ export class Sessions {
     this.#sessions.delete(digestOf(cookie));
   }
 
-  #isEntitled(session: Session): boolean {
-    const { role, web } = session;
+  #isEntitled(session: OpenSession): boolean {
+    const { role, web, revision } = session;
     if (role === 'user') return this.identityOf(session) !== undefined;
-    if (web === undefined) return true;
+    if (web === undefined) return revision === undefined || revision === this.password?.revision;
     const provider = presentProvider(this.accounts, web);
     return provider !== undefined && isAdministrator(provider, new Map(web.claims.claims));
   }
@@ -107,7 +118,7 @@ export class Sessions {
     return this.clock.now().seconds;
   }
 
-  #start(operator: OpenSession['operator'], keyId: string | undefined, web?: WebToken): OpenSession {
+  #start(operator: OpenSession['operator'], keyId: string | undefined, web?: WebToken, revision?: number): OpenSession {
     for (const each of this.#sessions.values()) if (this.#now >= each.expiresSeconds) this.end(each);
     const own = [...this.#sessions.values()].filter((each) => each.keyId === keyId);
     if (own[0] !== undefined && own.length >= OWNER_SESSIONS_MAX) this.end(own[0]);
@@ -122,6 +133,7 @@ export class Sessions {
       keyDigest: this.#digestOfKey(keyId),
       web,
       operator,
+      revision,
       ...secrets,
       expiresSeconds: this.#now + SESSION_SECONDS,
     };

@@ -183,15 +183,16 @@ export class ConsoleSite implements Site {
     const credentials = await readJson(request, signInSchema, SIGN_IN_BYTES_MAX);
     await request.admit(undefined);
     if ('flow' in credentials) return this.#welcome(request, await this.#signInPerson(request, credentials));
-    const session = this.sessions.signIn(credentials);
     const isLink = 'link' in credentials;
+    const operator = isLink ? undefined : await this.sessions.signInOperator(credentials.access_key, credentials.secret_key);
+    const session = operator ?? this.sessions.signIn(credentials);
     // The operator's sign-in is an administrative action, and is recorded below.
-    if (!isLink || session === undefined)
+    if (session?.role !== 'operator')
       request.record({ operation: 'ConsoleSignIn', identity: session && this.sessions.identityOf(session), failed: session === undefined });
     if (session === undefined)
       return isLink
         ? refuse(request, 401, 'this link was used before, or has expired', 'Get a new one with "ostraka console login".')
-        : refuse(request, 401, 'the access key or its secret is wrong, or the key is disabled or has expired');
+        : refuse(request, 401, 'the name or its secret is wrong, or the key is disabled or has expired');
     return this.#welcome(request, session);
   }
 

@@ -105,6 +105,15 @@ export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<Option
 /** This row holds the tokens of the admin API. */
 export const tokensKey = (): Buffer => settingKey('admin-tokens');
 
+/** This row holds the name of the console's operator, and the hash of the password. */
+export const operatorKey = (): Buffer => settingKey('console-operator');
+
+/** This row holds the points that the operator has dismissed in `ostraka doctor`. */
+export const dismissedKey = (): Buffer => settingKey('doctor-dismissed');
+
+/** This row holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
+export const serverSettingsKey = (): Buffer => settingKey('server-settings');
+
 /** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */
 export const BACKUP_PREFIX = 'backup/';
 export const backupKey = (name: string): Buffer => settingKey(BACKUP_PREFIX + name);

@@ -42,6 +42,13 @@ export function deliveryReport(state: EventState, receiver: Receiver): DeliveryR
   return { pending: pendingFor(state, receiver).length, failures, error, delivered_at: deliveredAt, dropped };
 }
 
+/** Records the outcome of a test. While events wait for the receiver, their deliveries say whether it fails. */
+export function recordTest(state: EventState, receiver: Receiver, error: string | null, nowSeconds: number): void {
+  const delivery = (state.deliveries[keyOf(receiver)] = deliveryOf(state, receiver));
+  if (error === null) delivery.deliveredAt = nowSeconds;
+  if (pendingFor(state, receiver).length === 0) Object.assign(delivery, { failures: error === null ? 0 : 1, error });
+}
+
 /** Returns a sentence for the status about each receiver that keeps failing. */
 export function failureNotes(state: EventState, receivers: readonly Receiver[]): string[] {
   return receivers.flatMap((receiver) => {

@@ -8,7 +8,7 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Folders, PoolIdentity } from '../../config/folders.js';
 import type { Pool } from '../../pool/pool.js';
-import type { AlertTest, EventReport } from '../api/event-report.js';
+import type { AlertTest, DeliveryReport, EventReport, ReceiverReport } from '../api/event-report.js';
 import { smartFindings } from '../api/smart-text.js';
 import type { StatusReport } from '../api/status-report.js';
 import { clusterConditions, smartWarnings, type ClusterOutages } from '../events/conditions.js';
@@ -18,9 +18,9 @@ import { withHardware } from '../events/hardware.js';
 import { skipEarlierJobs } from '../events/job-events.js';
 import { STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
 import { DAEMON_TROUBLE, EventTracker, type DamageCounts } from '../events/tracker.js';
-import { Dispatcher, failureNotes } from './dispatcher.js';
+import { deliveryReport, Dispatcher, failureNotes, recordTest } from './dispatcher.js';
 import { STOP_GRACE_MS } from './limits.js';
-import { chooseReceivers, readReceivers, type Receiver } from './receivers.js';
+import { chooseReceivers, readReceivers, receiverReport, type Receiver } from './receivers.js';
 import { sendTest } from './send.js';
 
 /** What the daemon of a partition knows of its cluster. */
@@ -176,7 +176,19 @@ export class EventService {
   async test(id: number | undefined): Promise<AlertTest[]> {
     const { folders, definition } = this.#options;
     const receivers = chooseReceivers(await readReceivers(folders, definition.name), id);
-    return sendTest(receivers, definition, (await this.#state()).health, this.#stopping.signal);
+    const results = await sendTest(receivers, definition, (await this.#state()).health, this.#stopping.signal);
+    const store = this.#stopped === undefined ? this.#parts?.store : undefined;
+    for (const [at, receiver] of receivers.entries())
+      if (store !== undefined) recordTest(store.state, receiver, results[at]?.error ?? null, systemClock.now().seconds);
+    await store?.save();
+    return results;
+  }
+
+  /** Returns the receivers of this machine, and then those of a cluster. @throws OperatingError */
+  async receivers(): Promise<(ReceiverReport & DeliveryReport)[]> {
+    const { folders, definition, cluster } = this.#options;
+    const [state, all] = [await this.#state(), [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])]];
+    return all.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
   }
 
   /** The pool must stay open until this resolves. What is not delivered within STOP_GRACE_MS is left to the next daemon. */

@@ -18,3 +18,7 @@ export const FAILURES_SHOWN_MIN = 3;
 export const STOP_GRACE_MS = 2000;
 /** How long the report of a crash is retried while no daemon runs. */
 export const CRASH_RETRY_MS = 60 * 60_000;
+/** The longest name or password of an SMTP account. Some providers use a token of several hundred characters. */
+export const SMTP_SECRET_CHARACTERS_MAX = 1024;
+/** How much of a mail server's refusal is kept. */
+export const SMTP_REASON_CHARACTERS_MAX = 400;

@@ -1,19 +1,33 @@
 /**
- * The receivers of a pool's alerts. They are in a file beside the pool's definition, which only its owner can read, because a webhook's URL is
- * a secret. The command changes the file, and the daemon reads it before it delivers. No message may quote its content.
+ * The receivers of a pool's alerts. They are in a file beside the pool's definition, which only its owner can read, because URLs and
+ * passwords are secrets. The command changes the file, and the daemon reads it before it delivers. No message may quote its content.
  */
 import { readFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
-import { integer } from '../../base/data/schemas.js';
+import { about, integer } from '../../base/data/schemas.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
+import { isLoopbackHost } from '../../base/net/proxies.js';
 import { printable } from '../../base/printable.js';
 import { replacePrivateFile, type Folders } from '../../config/folders.js';
 import { withConfigLock } from '../../config/pool-definition.js';
+import { formatListen, s3SettingsSchema } from '../../config/s3-settings.js';
 import { SEVERITIES, type ReceiverReport } from '../api/event-report.js';
-import { RECEIVERS_MAX, TARGET_CHARACTERS_MAX } from './limits.js';
+import { RECEIVERS_MAX, SMTP_SECRET_CHARACTERS_MAX, TARGET_CHARACTERS_MAX } from './limits.js';
 
 export const WEBHOOK_FORMATS = ['json', 'ntfy', 'slack'] as const;
+
+export const SMTP_SECURITIES = ['tls', 'starttls', 'none'] as const;
+
+const smtpSchema = v.object({
+  host: s3SettingsSchema.entries.host,
+  port: integer(1, 65_535),
+  security: about('`starttls` fails if the server does not offer it.', v.picklist(SMTP_SECURITIES)),
+  user: v.optional(v.string()),
+  password: v.optional(v.string()),
+  from: about('The default is the user if that is an address, and otherwise the recipient.', v.optional(v.string())),
+});
+export type SmtpServer = v.InferOutput<typeof smtpSchema>;
 
 export const newReceiverFields = {
   type: v.picklist(['mail', 'webhook', 'command']),
@@ -22,6 +36,7 @@ export const newReceiverFields = {
   format: v.optional(v.picklist(WEBHOOK_FORMATS)),
   /** The lowest severity that it gets. */
   level: v.picklist(SEVERITIES),
+  smtp: about('The server that takes the mail. Without it, sendmail does.', v.optional(smtpSchema)),
 };
 
 const receiverSchema = v.object({
@@ -62,16 +77,30 @@ function isWebUrl(text: string): boolean {
   return !/%(?![\da-f]{2})/i.test(`${username}:${password}`) && !credentials.includes('\uFFFD');
 }
 
-function faultOf({ type, target }: Pick<Receiver, 'type' | 'target'>): string | undefined {
+export const isOwnMachine = (host: string): boolean => isLoopbackHost(host.includes(':') ? `[${host}]` : host);
+
+function smtpFault({ host, security, user, password, from }: SmtpServer): string | undefined {
+  if ((user === undefined) !== (password === undefined)) return 'an SMTP account needs both a user and a password';
+  if ([user, password].some((each) => each === '' || (each?.length ?? 0) > SMTP_SECRET_CHARACTERS_MAX || /\p{Cc}/u.test(each ?? '')))
+    return `the user and the password must each be one line of 1 to ${SMTP_SECRET_CHARACTERS_MAX} characters`;
+  if (password !== undefined && security === 'none' && !isOwnMachine(host)) return 'a password is not sent to another machine without TLS';
+  return from === undefined || ADDRESS.test(from) ? undefined : 'the sender is not one mail address';
+}
+
+type Target = Pick<Receiver, 'type' | 'target' | 'smtp'>;
+
+function faultOf({ type, target, smtp }: Target): string | undefined {
   if (target.length > TARGET_CHARACTERS_MAX) return `the receiver is longer than ${TARGET_CHARACTERS_MAX} characters`;
   if (printable(target) !== target) return 'the receiver contains a control character';
   if (type === 'mail' && !ADDRESS.test(target)) return 'this is not one mail address, such as root or ops@example.org';
+  if (smtp !== undefined) return type === 'mail' ? smtpFault(smtp) : 'only mail goes through an SMTP server';
   if (type === 'webhook' && !isWebUrl(target)) return 'the webhook is not a valid URL that begins with http:// or https://';
   return type === 'command' && !isAbsolute(target) ? 'the path of the command is not absolute' : undefined;
 }
 
 /** Returns the receiver's address, path or the part of its URL that is no secret. */
-export function shownTarget({ type, target }: Pick<Receiver, 'type' | 'target'>): string {
+export function shownTarget({ type, target, smtp }: Target): string {
+  if (smtp !== undefined) return `${target} via ${formatListen(smtp)}`;
   return type === 'webhook' ? `${new URL(target).origin}/…` : target;
 }
 
@@ -82,7 +111,7 @@ export function formatFor(url: string): (typeof WEBHOOK_FORMATS)[number] {
 }
 
 /** @throws OperatingError EINVAL */
-export function checkTarget(receiver: Pick<Receiver, 'type' | 'target'>): void {
+export function checkTarget(receiver: Target): void {
   const fault = faultOf(receiver);
   if (fault !== undefined) throw new OperatingError('EINVAL', fault);
 }
@@ -91,7 +120,8 @@ export function receiversPath({ config }: Folders, pool: string): string {
   return join(config, `${pool}.alerts`);
 }
 
-async function readReceiverFile(folders: Folders, pool: string): Promise<ReceiverList> {
+/** @throws OperatingError if the file exists and cannot be read */
+export async function readReceiverList(folders: Folders, pool: string): Promise<ReceiverList> {
   const path = receiversPath(folders, pool);
   const json = await readFile(path, 'utf8').catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
@@ -108,12 +138,12 @@ async function readReceiverFile(folders: Folders, pool: string): Promise<Receive
 
 /** @throws OperatingError if the file exists and cannot be read */
 export async function readReceivers(folders: Folders, pool: string): Promise<Receiver[]> {
-  return (await readReceiverFile(folders, pool)).receivers;
+  return (await readReceiverList(folders, pool)).receivers;
 }
 
-export function changeReceivers(folders: Folders, pool: string, edit: ReceiverEdit): Promise<Receiver> {
+export function changeReceivers<T>(folders: Folders, pool: string, edit: (list: ReceiverList) => T): Promise<T> {
   return withConfigLock(folders, async () => {
-    const file = await readReceiverFile(folders, pool);
+    const file = await readReceiverList(folders, pool);
     const receiver = edit(file);
     const path = receiversPath(folders, pool);
     await replacePrivateFile(path, `${JSON.stringify(file, undefined, 2)}\n`).catch((error: unknown) => {
@@ -123,11 +153,22 @@ export function changeReceivers(folders: Folders, pool: string, edit: ReceiverEd
   });
 }
 
+const isSame = (a: Target, b: Target): boolean => a.type === b.type && a.target === b.target && shownTarget(a) === shownTarget(b);
+
+/** Takes over the list of another machine. The receivers that this one has besides get new ids. */
+export function restoreReceivers(folders: Folders, pool: string, { lastId, receivers }: ReceiverList): Promise<void> {
+  return changeReceivers(folders, pool, (list) => {
+    const own = list.receivers.filter((each) => !receivers.some((other) => isSame(each, other)));
+    list.lastId = Math.max(list.lastId, lastId);
+    list.receivers = [...receivers, ...own.map((each) => ({ ...each, id: ++list.lastId }))].slice(0, RECEIVERS_MAX);
+  });
+}
+
 /** The edit fails with EEXIST if the list has this receiver already. @throws OperatingError EINVAL */
 export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
   checkTarget(wanted);
   return (list) => {
-    const same = list.receivers.find(({ type, target }) => type === wanted.type && target === wanted.target);
+    const same = list.receivers.find((each) => isSame(each, wanted));
     if (same !== undefined)
       throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, { hint: 'To change it, remove it first.' });
     if (list.receivers.length >= RECEIVERS_MAX) throw new OperatingError('EINVAL', `a pool can have at most ${RECEIVERS_MAX} receivers`);

@@ -10,6 +10,7 @@ import { runHelper, type HelperOptions } from '../../process/helper-program.js';
 import type { AlertTest, EventReport } from '../api/event-report.js';
 import { DELIVERY_TIMEOUT_MS } from './limits.js';
 import { shownTarget, type Receiver } from './receivers.js';
+import type { Mail } from './smtp.js';
 
 interface Alert extends EventReport {
   readonly pool: string;
@@ -32,21 +33,29 @@ function alertOf({ name, poolId }: PoolIdentity, event: EventReport): Alert {
   return { ...event, pool: name, pool_id: poolId, host, title: `Ostraka pool ${name} on ${host}: ${subject}` };
 }
 
-function mailText(address: string, alert: Alert): string {
-  return [
-    `To: ${address}`,
-    `Subject: ${alert.severity === 'info' ? '' : `[${alert.severity}] `}${alert.title}`,
-    `Date: ${new Date(alert.time * 1000).toUTCString().replace('GMT', '+0000')}`,
-    'Auto-Submitted: auto-generated',
-    'MIME-Version: 1.0',
-    'Content-Type: text/plain; charset=utf-8',
-    'Content-Transfer-Encoding: 8bit',
-    '',
+function mailOf(to: string, alert: Alert): Mail {
+  const lines = [
     ...(alert.message.match(MAIL_LINE) ?? []),
     '',
     `Time: ${formatMoment(alert.time * 1000)}`,
     `For details, run this on ${alert.host}: ostraka status ${alert.pool}`,
     '',
+  ];
+  const subject = `${alert.severity === 'info' ? '' : `[${alert.severity}] `}${alert.title}`;
+  return { to, subject, date: new Date(alert.time * 1000), text: lines.join('\n') };
+}
+
+function sendmailInput({ to, subject, date, text }: Mail): string {
+  return [
+    `To: ${to}`,
+    `Subject: ${subject}`,
+    `Date: ${date.toUTCString().replace('GMT', '+0000')}`,
+    'Auto-Submitted: auto-generated',
+    'MIME-Version: 1.0',
+    'Content-Type: text/plain; charset=utf-8',
+    'Content-Transfer-Encoding: 8bit',
+    '',
+    text,
   ].join('\n');
 }
 
@@ -74,7 +83,7 @@ async function run(words: readonly string[], options: Omit<HelperOptions, 'timeo
   const { status, errors } = await runHelper(words, { ...options, timeoutMs: DELIVERY_TIMEOUT_MS });
   if (status === 0) return;
   if (status === NOT_FOUND_STATUS && words[0] === 'sendmail')
-    throw new OperatingError('ENOENT', 'sendmail is not installed. Install a mail server or relay, such as postfix or msmtp-mta');
+    throw new OperatingError('ENOENT', 'sendmail is not installed. Name an SMTP server, or install a relay such as postfix or msmtp-mta');
   const ending = typeof status === 'string' ? `was killed by ${status}` : `exited with status ${status}`;
   throw new OperatingError('EIO', `it ${ending}${errors === '' ? '' : `: ${printable(errors)}`}`);
 }
@@ -96,11 +105,12 @@ function environmentOf(alert: Alert): Record<string, string> {
 
 /** Resolves with the reason for a failure, or with null once the receiver has accepted the event. */
 export async function send(receiver: Receiver, pool: PoolIdentity, event: EventReport, signal: AbortSignal): Promise<string | null> {
-  const { type, target } = receiver;
+  const { type, target, smtp } = receiver;
   const alert = alertOf(pool, event);
   try {
     if (type === 'webhook') await post(receiver, alert, signal);
-    else if (type === 'mail') await run(['sendmail', '-i', '--', target], { input: mailText(target, alert), signal });
+    else if (smtp !== undefined) await (await import('./smtp.js')).sendBySmtp(smtp, mailOf(target, alert), signal);
+    else if (type === 'mail') await run(['sendmail', '-i', '--', target], { input: sendmailInput(mailOf(target, alert)), signal });
     else await run([target], { input: `${JSON.stringify(alert)}\n`, environment: environmentOf(alert), signal });
     return null;
   } catch (error) {

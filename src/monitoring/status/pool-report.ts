@@ -197,6 +197,7 @@ async function secretNotes(
 ): Promise<string[]> {
   if (sealing?.delay !== undefined) return [sealing.delay];
   if (sealing === undefined || sealing.shares.keys.size === 0 || sharesDevices) return [];
+  if (sealing.shares.isWholeOnEachDisk) return ['Each disk holds all the data, so whoever gets one can also read the secret keys of S3.'];
   const holders = disks.map(({ directory, fileSystem, report }) => ({ directory, fileSystem, isWitness: report.role === 'witness' }));
   return shareRisks(holders, sealing.shares.machine);
 }

@@ -47,6 +47,8 @@ export interface CreateOptions {
   readonly zones: readonly string[];
   /** Makes the pool encrypted. */
   readonly encryption?: NewEncryption | undefined;
+  /** Makes it the pool of `ostraka server`. Its state directory may fail with a disk, so it gets no witness there. */
+  readonly server?: PoolDefinition['server'];
 }
 
 export interface NewEncryption {
@@ -132,7 +134,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   const { folders, name, encryption } = options;
   const { candidates, disks, zones, zoneOf, code, stores } = await examine(options, false);
   checkCode(code, zoneOf);
-  const plan = planVoters(code, zoneOf, options.witnesses.length, stores);
+  const plan = planVoters(code, zoneOf, options.witnesses.length, stores, options.server === undefined);
   const keys = encryption && new PoolKeys(systemRandom.bytes(KEY_BYTES));
   const environment = creationEnvironment(() => undefined, keys);
   const removed = await removeUnfinished(environment, candidates);
@@ -150,6 +152,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
     members: membership.members.map(({ number, id, role, directory }) => ({ number, id, role, directory })),
     settings: {},
     lastMountpoint: null,
+    ...(options.server && { server: options.server }),
     ...(encryption !== undefined && { encryption: { keyFile: encryption.keyFile } }),
   };
   const secrets = (await encryption?.secrets(membership.members.map(({ directory }) => directory))) ?? [];

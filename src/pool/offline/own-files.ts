@@ -19,11 +19,21 @@ const VOTER_LAYOUT: Layout = {
   directories: [[/^replica$/, { files: /^replica\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]],
 };
 
+/** The state directory of a server: its own files, the audit log, the event history and the working replica. */
+const STATE_LAYOUT: Layout = {
+  files: /^in-use(\.new)?$|\.(log(\.1)?|offline)$/,
+  directories: [
+    [/\.(audit|events)$/, { files: /./ }],
+    [/^working$/, { directories: [[/./, { directories: [[/^[\da-f]{32}$/, { files: /^working-/ }]] }]] }],
+  ],
+};
+
 /** Everything on a disk or witness except its identity and its lock, which go last. */
 export const DISK_LAYOUT: Layout = {
-  files: /^ostraka\.(superblock\.new|share(\.new)?|lineage|reserve|trial|unfinished)$/,
+  files: /^ostraka\.(superblock\.new|share2?(\.new)?|lineage|reserve|trial|unfinished)$/,
   directories: [
     [/^quorum(-before-\d+(-\d+)?)?$/, VOTER_LAYOUT],
+    [/^ostraka\.state$/, STATE_LAYOUT],
     [/^segments$/, { files: /^[1-9]\d*-\d+\.seg$/ }],
     [/^snapshots$/, { files: /^INDEX-\d{8}T\d{6}Z-\d+\.ostraka((\.\d+)?\.new)?$/ }],
     [/^damaged$/, { files: /^\d+(-\d+){4}\.record$/ }],

@@ -12,7 +12,8 @@ import type { Member } from '../../disk/identity/membership.js';
 import { SHARE_FILE_BYTES_MAX } from '../limits.js';
 
 const SHARE_FILE = 'ostraka.share';
-const NEW_FILE = `${SHARE_FILE}.new`;
+/** It holds the machine's share, on the disks of a pool that must open with one disk and no machine. */
+const SECOND_FILE = 'ostraka.share2';
 
 /** The shares of one place, by the ids of their keys. */
 export type Shares = ReadonlyMap<string, Buffer>;
@@ -26,6 +27,8 @@ export interface ShareFile {
   write(text: string): Promise<void>;
   /** Identifies the file system of the machine's file, as `Capacity.fileSystem` does. */
   fileSystem?(): Promise<string | undefined>;
+  /** The machine may be replaced at any time, as a container is. */
+  readonly isTemporary?: boolean;
 }
 
 export interface SharePlace extends ShareFile {
@@ -59,30 +62,34 @@ export function machineShareFile(path: string): ShareFile {
   };
 }
 
-async function replaceFile(disk: Disk, text: string): Promise<void> {
-  if ((await disk.list('')).includes(NEW_FILE)) await disk.unlink(NEW_FILE);
-  const file = await disk.open(NEW_FILE, { create: true, write: true });
+async function replaceFile(disk: Disk, name: string, text: string): Promise<void> {
+  const temporary = `${name}.new`;
+  if ((await disk.list('')).includes(temporary)) await disk.unlink(temporary);
+  const file = await disk.open(temporary, { create: true, write: true });
   try {
     await file.write(0, [Buffer.from(text)]);
     await file.sync();
   } finally {
     await file.close();
   }
-  await disk.rename(NEW_FILE, SHARE_FILE);
+  await disk.rename(temporary, name);
   await disk.syncDirectory('');
 }
 
+function fileOn(disk: Disk, name: string): ShareFile {
+  return { name: disk.directory, read: () => readWhole(disk, name, SHARE_FILE_BYTES_MAX), write: (text) => replaceFile(disk, name, text) };
+}
+
 export function diskPlace({ role, number }: Member, disk: Disk): SharePlace {
-  return {
-    name: disk.directory,
-    position: role === 'witness' ? MACHINE_POSITION : 1 + ((number - 1) % (MACHINE_POSITION - 1)),
-    read: () => readWhole(disk, SHARE_FILE, SHARE_FILE_BYTES_MAX),
-    write: (text) => replaceFile(disk, text),
-  };
+  return { ...fileOn(disk, SHARE_FILE), position: role === 'witness' ? MACHINE_POSITION : 1 + ((number - 1) % (MACHINE_POSITION - 1)) };
+}
+
+export function secondPlace(disk: Disk): SharePlace {
+  return { ...fileOn(disk, SECOND_FILE), name: join(disk.directory, SECOND_FILE), position: MACHINE_POSITION };
 }
 
 export async function removeShares(disk: Disk): Promise<void> {
-  for (const name of await disk.list('')) if (name === SHARE_FILE || name === NEW_FILE) await disk.unlink(name);
+  for (const name of await disk.list('')) if ([SHARE_FILE, SECOND_FILE].includes(name.replace(/\.new$/, ''))) await disk.unlink(name);
   await disk.syncDirectory('');
 }
 

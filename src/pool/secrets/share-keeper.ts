@@ -17,6 +17,7 @@ import {
   MACHINE_POSITION,
   readShares,
   removeShares,
+  secondPlace,
   writeShares,
   type ShareFile,
   type SharePlace,
@@ -25,6 +26,8 @@ import {
 
 const placesOf = (members: readonly SetMember[]): SharePlace[] =>
   members.flatMap(({ member, disk }) => (disk === undefined ? [] : [diskPlace(member, disk)]));
+const secondPlacesOf = (members: readonly SetMember[]): SharePlace[] =>
+  members.flatMap(({ member, disk }) => (disk === undefined || member.role !== 'data' ? [] : [secondPlace(disk)]));
 const distinct = (places: readonly SharePlace[]): number => new Set(places.map(({ position }) => position)).size;
 
 /** A file that the media cannot read has no shares left to keep. @throws OperatingError if the place cannot be reached */
@@ -62,13 +65,19 @@ export class ShareKeeper {
     return this.diskSet.members().every((each) => takesWrites(each) || each.member.state === 'failed');
   }
 
+  /** A code with one data shard keeps its data on a single disk, which must then open the secrets without the machine. */
+  get isWholeOnEachDisk(): boolean {
+    return this.machine?.isTemporary === true && this.diskSet.membership.k === 1;
+  }
+
   /** So many different shares survive the loss of m disks (I7). */
   get #holdersWanted(): number {
     return this.diskSet.membership.m + 2;
   }
 
   async load(): Promise<void> {
-    const places = [...this.#machine, ...placesOf(this.diskSet.members())];
+    const members = this.diskSet.members();
+    const places = [...this.#machine, ...placesOf(members), ...(this.diskSet.membership.k === 1 ? secondPlacesOf(members) : [])];
     const found = await Promise.all(places.map((place) => readShares(place).catch(ignoreFailure)));
     for (const id of new Set(found.flatMap((shares) => [...(shares?.keys() ?? [])]))) {
       const key = await SharedKey.recover(
@@ -102,7 +111,7 @@ export class ShareKeeper {
   async release(number: DiskNumber): Promise<void> {
     const disk = this.diskSet.disk(number);
     if (disk === undefined || this.keys.size === 0) return;
-    await this.secure(this.#writable().filter(({ name }) => name !== disk.directory));
+    await this.secure(this.#writable().filter(({ name }) => name !== disk.directory && name !== secondPlace(disk).name));
     await this.#writing
       .enqueue(() => removeShares(disk))
       .catch((thrown: unknown) =>
@@ -129,7 +138,8 @@ export class ShareKeeper {
   }
 
   #members(): SharePlace[] {
-    return placesOf(this.diskSet.members().filter((each) => takesWrites(each) && each.member.state !== 'failed'));
+    const members = this.diskSet.members().filter((each) => takesWrites(each) && each.member.state !== 'failed');
+    return [...placesOf(members), ...(this.isWholeOnEachDisk ? secondPlacesOf(members) : [])];
   }
 
   #writable(): SharePlace[] {

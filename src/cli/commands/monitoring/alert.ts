@@ -35,9 +35,10 @@ import { POOL, type Given } from '../../shared/parameters.js';
 import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
+import { MAIL, smtpOf } from './mail-options.js';
 
 const TARGETS = {
-  '--mail <ADDRESS>': "send mail through the system's sendmail",
+  ...MAIL,
   '--webhook <URL>': 'send a POST request',
   '--webhook-file <FILE>': 'read the URL from this file; - means standard input',
   '--command <PATH>': 'run this program, without a shell or arguments',
@@ -68,12 +69,13 @@ A command gets the event as JSON on its standard input, and in variables such as
 OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     examples: [
       'photos --mail root',
+      'photos --mail me@example.org --smtp me@smtp.example.org',
       'photos --webhook https://ntfy.sh/my-secret-topic',
       'photos --command /usr/local/bin/page-me --level critical',
     ],
   }).action(async ({ context, folders, output, pool }, { level, all, ...given }) => {
     const definition = await readDefinition(folders, pool);
-    const wanted = await targetOf(given);
+    const wanted = { ...(await targetOf(given)), smtp: await smtpOf(context, given) };
     checkTarget(wanted);
     if (wanted.type === 'command') await checkCommand(context, definition, wanted.target);
     const format = wanted.type === 'webhook' ? (given.format ?? formatFor(wanted.target)) : undefined;
@@ -109,6 +111,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     const receiver = all
       ? await withCluster(context, (client) => client.request({ verb: 'alert-remove-all', id }))
       : receiverReport(await audited(context, pool, 'alert-remove', { id }, () => changeReceivers(folders, pool, removing(id))));
+    await storeOnDisks(context);
     output.line(`Removed receiver ${id}: ${receiver.type} ${receiver.receiver}`);
     output.result(receiver);
   }),
@@ -145,7 +148,7 @@ Example:
   }),
 ]);
 
-type NewReceiver = Pick<Receiver, 'type' | 'target' | 'format' | 'level'>;
+type NewReceiver = Pick<Receiver, 'type' | 'target' | 'format' | 'level' | 'smtp'>;
 type Listed = readonly (ReceiverReport & DeliveryReport)[];
 type Tested = readonly (AlertTest & { readonly node?: string })[];
 
@@ -158,9 +161,17 @@ async function addToPool({ context, folders, pool }: Session, wanted: NewReceive
     { type: wanted.type, receiver: shownTarget(wanted), level: wanted.level },
     add,
   );
-  await askDaemon(context, pool, { verb: 'events', limit: 1 }).catch(warnIfOld(context)).catch(ignoreFailure);
+  // A daemon that would ignore the SMTP server does not know the second request.
+  const probe = wanted.smtp === undefined ? ({ verb: 'events', limit: 1 } as const) : ({ verb: 'alert-list' } as const);
+  await askDaemon(context, pool, probe).catch(warnIfOld(context)).catch(ignoreFailure);
+  await storeOnDisks(context);
   await noteOwnPart(context);
   return receiverReport(receiver);
+}
+
+/** The machine of a server may be replaced at any time. */
+async function storeOnDisks({ folders, pool, send }: Session): Promise<void> {
+  if ((await readDefinition(folders, pool)).server?.restored === true) await send({ verb: 'server-store' });
 }
 
 /** The receiver is added even if some nodes cannot use it yet. */
@@ -251,6 +262,6 @@ async function targetOf({
 function warnIfOld({ output, pool, remote }: Session): (error: unknown) => undefined {
   return (error) => {
     if (remote || !isErrno(error, 'EPROTO')) throw error;
-    output.warning(`the running daemon is of an earlier version, and sends no alerts. Run "ostraka restart ${pool}".`);
+    output.warning(`the running daemon is of an earlier version, and sends no alerts to this receiver. Run "ostraka restart ${pool}".`);
   };
 }

@@ -88,7 +88,7 @@ function optionWarnings(lists: readonly string[]): string[] {
 }
 
 /** Checks the options, the pool's state and the mount point before a daemon is started, and then unlocks an encrypted pool. */
-async function checkMount(
+export async function checkMount(
   context: Context,
   pool: string,
   mountpoint: string,

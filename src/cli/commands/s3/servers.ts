@@ -6,11 +6,11 @@ import { systemRandom } from '../../../base/async/clock.js';
 import { refuse, ignoreFailure } from '../../../base/errors.js';
 import { parseCount } from '../../../base/values/number.js';
 import { nodeNotRunning } from '../../../config/cluster-settings.js';
-import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from '../../../config/console-settings.js';
+import { consoleListen, type ConsoleSettings } from '../../../config/console-settings.js';
 import { storeS3Settings, readDefinition, storeConsoleSettings } from '../../../config/pool-definition.js';
 import {
   checkCertificate,
-  DEFAULT_LISTEN,
+  s3Listen,
   DEFAULT_REGION,
   isExposed,
   parseDomain,
@@ -25,6 +25,7 @@ import { digestOf, newSecret } from '../../../frontend/console/api/secrets.js';
 import { LIMIT_NAMES, limitMax, resolveLimits, type LimitName } from '../../../frontend/s3/api/load.js';
 import { parseNetwork } from '../../../frontend/s3/policy/scalars.js';
 import { s3Report, type S3Report, type ConsoleReport, consoleReport } from '../../../monitoring/api/server-report.js';
+import { readPassword } from '../../keys/read-secret.js';
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
 import { repeated, POOL, type Given, invalid } from '../../shared/parameters.js';
@@ -49,7 +50,7 @@ Example:
   command('enable', "serve a pool's buckets over the S3 API, now and at every later start", {
     takes: {
       ...POOL,
-      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_LISTEN },
+      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: s3Listen() },
       ...TLS,
       '--domain <NAME>': 'also accept requests to the host BUCKET.NAME',
       '--region <NAME>': { about: 'the region', default: DEFAULT_REGION },
@@ -111,7 +112,7 @@ export const webConsole = noun('console', "serve a pool's web console, metrics a
   command('enable', 'serve the console, now and at every later start', {
     takes: {
       ...POOL,
-      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_CONSOLE_LISTEN },
+      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: consoleListen() },
       ...TLS,
       '--domain <NAME>': repeated('accept this host name besides addresses and localhost'),
       ...PROXIES,
@@ -134,7 +135,7 @@ options. A change of them ends all sessions.`,
     reportEnabled(context, settings, report, 'read files and keys, and take over a session');
     if (typeof report?.url === 'string') {
       output.line(`Pool "${pool}" serves its console at ${report.url}`);
-      output.line(`Sign in with the link from "ostraka console login ${pool}".`);
+      output.line(`Sign in with the link from "ostraka console login ${pool}", or run "ostraka console password ${pool}".`);
     } else output.paragraph(`The console is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
   }),
   command('disable', 'stop serving the console, and revoke the token for /metrics', { takes: POOL }).action(
@@ -155,6 +156,21 @@ file, and manage disks and users. S3 users sign in with their keys instead.`,
       refuse('ENOTCONN', `pool "${pool}" is not running`, `Run "ostraka mount" or "ostraka serve ${pool}".`);
     output.line(report.url);
     output.result({ pool, ...report });
+  }),
+  remoteCommand('password', 'let the operator sign in with a name and a password', {
+    takes: {
+      ...POOL,
+      '--user <NAME>': { about: "the operator's name", default: 'admin' },
+      '--password-file <FILE>': 'read the password from this file instead of asking; - means standard input',
+      '--remove': { about: 'remove the name and the password', conflicts: ['passwordFile'] },
+    },
+    help: `
+A pool has one such account, and each call replaces it. That ends the sessions
+which began with the old password.`,
+  }).action(async ({ context, output, pool, ask }, { user: name, passwordFile, remove }) => {
+    const operator = remove ? undefined : { name, password: await readPassword(context, passwordFile, '--password-file', 'twice') };
+    await ask({ verb: 'console-password', operator });
+    output.line(remove ? `Pool "${pool}" has no password for its console.` : `The operator signs in to the console as "${name}".`);
   }),
   command('token', 'print a new bearer token for /metrics', {
     takes: POOL,

@@ -17,10 +17,18 @@ export interface AuditedAction {
 /** Says with which key the daemon signs for a user. */
 export type Signer = Pick<Session, 'web'> & { readonly keyId: string };
 
+export interface OperatorPassword {
+  /** It changes with the password. */
+  readonly revision: number;
+  /** @throws OperatingError EAGAIN */
+  accepts(name: string, password: string): Promise<boolean>;
+}
+
 /** What the daemon does for the console. */
 export interface ConsoleBackend {
   /** The admin API. Closing it interrupts its requests. */
   readonly api: Pick<Site, 'answer'> & { close(): void };
+  readonly operator?: OperatorPassword;
   /** Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts. @throws OperatingError */
   control(message: unknown, connection: AbortSignal, actor: Actor, partition: number): Promise<unknown>;
   /** Has another partition of a cluster run the operator's request, with only these headers. @throws OperatingError */

@@ -1,0 +1,38 @@
+/** Makes the root credentials of `ostraka server` an S3 administrator and the console's operator, in place of the previous ones. */
+import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import type { Accounts, AccountView } from '../../namespace/api/accounts.js';
+import { checkOperator, type OperatorAccount } from '../access/operator-account.js';
+import { changeUser } from './users.js';
+
+/** The S3 user has one name whatever its key is called, so its buckets keep their owner when the credentials change. */
+export const ROOT_USER = 'root';
+
+function isCurrent(accounts: AccountView, id: string, secret: string): boolean {
+  const [key, user] = [accounts.accessKey(id), accounts.user(ROOT_USER)];
+  const isUsable = key?.user === ROOT_USER && key.secret === secret && !key.disabled && key.expiresSeconds === undefined;
+  return isUsable && user?.disabled === false && user.policies.includes('admin');
+}
+
+/** It writes nothing if the credentials are in force, so a pool that is full or read-only can be served. @throws OperatingError */
+export async function setRoot(accounts: Accounts, operator: OperatorAccount, name: string, password: string): Promise<void> {
+  checkOperator(name, password);
+  const previous = await operator.name();
+  const owner = accounts.accessKey(name)?.user ?? ROOT_USER;
+  if (owner !== ROOT_USER) refuse('EEXIST', `the root user's name is an access key of the user "${owner}"`, 'Choose another name.');
+  // The keys of an ordinary user with this name would become those of an administrator.
+  if (previous === undefined && accounts.user(ROOT_USER)?.policies.includes('admin') === false)
+    refuse('EEXIST', `the pool has a user "${ROOT_USER}" who is no administrator`, 'Delete that user, or run "ostraka user set --admin".');
+  try {
+    if (!isCurrent(accounts, name, password) || (previous ?? name) !== name)
+      await accounts.edit((edit) => {
+        for (const id of new Set([name, previous ?? name])) if (edit.accessKey(id)?.user === ROOT_USER) edit.deleteKey(id);
+        changeUser(edit, ROOT_USER, { admin: true, disabled: false, reuseName: true });
+        edit.addKey({ id: name, secret: password, user: ROOT_USER });
+      });
+    if (!(await operator.accepts(name, password))) await operator.set({ name, password });
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    const hint = previous === undefined ? undefined : 'Start with the previous credentials until the pool accepts changes again.';
+    throw new OperatingError(code, `the root credentials cannot be stored: ${message}`, { hint, cause: thrown });
+  }
+}

@@ -1,0 +1,238 @@
+/**
+ * Decides what could still lose a pool's files. A point is covered only by what was observed, such as a snapshot that the schedule has taken
+ * or a message that a receiver has accepted, and never by a setting alone (I15). What only the operator can know stays open until dismissed.
+ */
+import { DAY_SECONDS } from '../../base/limits.js';
+import { isLoopbackHost } from '../../base/net/proxies.js';
+import { plural } from '../../base/plural.js';
+import type { BackupReport } from '../../backup/backup-report.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
+import type { JobRun } from '../../durability/jobs/progress.js';
+import { backupWarnings, overdueText, spanText } from '../../monitoring/api/copies-text.js';
+import type { DeliveryReport, ReceiverReport } from '../../monitoring/api/event-report.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
+import { survivalSentence } from '../../monitoring/api/survival-text.js';
+import { SCRUB_OVERDUE_SECONDS } from '../../monitoring/events/limits.js';
+import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
+import type { Point, Threat } from './report.js';
+
+export interface Evidence {
+  readonly status: StatusReport;
+  /** Seconds since 1970, like the other times. */
+  readonly now: number;
+  /** Newest first. */
+  readonly scrubs: readonly JobRun[];
+  readonly scrubIntervalSeconds: number;
+  /** When the snapshots of the schedule were taken, oldest first. */
+  readonly scheduled: readonly number[];
+  readonly scheduleFailure: string | undefined;
+  /** A text says why they cannot be read. */
+  readonly receivers: readonly (ReceiverReport & DeliveryReport)[] | string;
+  /** Identifies the present keys of the pool, and of each encrypted backup. */
+  readonly poolKeys: string | undefined;
+  readonly backupKeys: ReadonlyMap<string, string>;
+}
+
+/** A dismissal lasts while the point has the same `cause`. */
+export type Finding = Point & { readonly cause: string };
+
+type Verdict = Pick<Finding, 'state' | 'message' | 'command' | 'action' | 'cause'>;
+
+const PERIOD_DAYS: Readonly<Record<Period, number>> = { hourly: 1 / 24, daily: 1, weekly: 7, monthly: 31, yearly: 366 };
+/** Ransomware may work for days before anyone notices. */
+const HISTORY_DAYS_MIN = 13;
+export const SUGGESTED_SCHEDULE = ['--hourly', '24', '--daily', '30', '--monthly', '12'] as const;
+
+const covered = (message: string): Verdict => ({ state: 'covered', message, command: null, action: null, cause: '' });
+
+function open(cause: string, message: string, command: string | null = null, action: Point['action'] = null): Verdict {
+  return { state: 'open', message, command: command && `ostraka ${command}`, action, cause };
+}
+
+function redundancy({ status }: Evidence): Verdict {
+  const { pool, problems, disks_may_fail: spare = 0, survival } = status;
+  const [worst] = problems;
+  if (worst !== undefined) {
+    const cause = JSON.stringify([problems.map(({ code }) => code), status.disks.filter(({ present }) => !present).map(({ id }) => id)]);
+    return open(cause, `The pool is ${status.health}. ${worst.message}`, `status ${pool}`, 'disks');
+  }
+  const sentence = survivalSentence(status);
+  if (survival?.known !== true) return open('unknown', sentence, `status ${pool}`);
+  if (survival.on_one_device)
+    return open(
+      'one-device',
+      'All directories of the pool are on one device, so its failure loses everything.',
+      `disk replace ${pool} OLD NEW`,
+      'disks',
+    );
+  if (spare > 0) return covered(sentence);
+  return open('none', `${sentence} It needs parity, and a device of its own for each disk.`, `status ${pool}`, 'disks');
+}
+
+function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
+  const failing = disks.filter((disk) => disk.hardware?.smart === 'failing');
+  const [first] = failing;
+  const message = `The device of ${failing.map(({ path }) => path).join(', ')} predicts its own failure.`;
+  return first && open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks');
+}
+
+function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence): Verdict {
+  const last = scrubs.find(({ outcome }) => outcome === 'done')?.finishedAt;
+  const isRecent = last !== undefined && Math.abs(now - last) < SCRUB_OVERDUE_SECONDS;
+  if (scrubIntervalSeconds === 0) {
+    const message = isRecent
+      ? `The last scrub ended ${spanText(now - last)} ago, but the pool has no scrub schedule. Dismiss this if a timer starts the scrubs.`
+      : 'The pool has no scrub schedule, so damage to files that nobody reads can grow until it cannot be repaired.';
+    return open(isRecent ? 'unscheduled' : 'none', message, `settings ${pool} scrub-interval=30d`, 'scrub-schedule');
+  }
+  if (isRecent)
+    return covered(`A scrub verified all data ${spanText(now - last)} ago, and one starts every ${spanText(scrubIntervalSeconds)}.`);
+  const since = last === undefined ? 'yet' : `for ${spanText(now - last)}`;
+  return open(
+    `overdue ${last}`,
+    `No scrub has succeeded ${since}, so the data may have unnoticed damage.`,
+    `scrub ${pool} --watch`,
+    'scrub',
+  );
+}
+
+function snapshots({ status: { pool, snapshots: state }, now, scheduled, scheduleFailure }: Evidence): Verdict {
+  const [shortest] = state?.schedule ? activePeriods(state.schedule) : [];
+  const last = scheduled.at(-1);
+  if (shortest === undefined) {
+    const message = 'The pool takes no snapshots by a schedule, so a file that is deleted or overwritten is gone.';
+    return open('none', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
+  }
+  const age =
+    last === undefined ? 'The schedule has taken no snapshot yet.' : `The schedule took its last snapshot ${spanText(now - last)} ago.`;
+  const isLate = last === undefined || now - last > 2 * PERIOD_DAYS[shortest] * DAY_SECONDS;
+  if (isLate || scheduleFailure !== undefined)
+    return open(`late ${last}`, `${age}${scheduleFailure === undefined ? '' : ` It fails: ${scheduleFailure}.`}`, `tasks ${pool}`);
+  if (PERIOD_DAYS[shortest] <= 1) return covered(age);
+  const message = `The schedule takes only ${shortest} snapshots, so a mistake can cost up to ${plural(PERIOD_DAYS[shortest], 'day')} of work.`;
+  return open(shortest, message, `snapshot schedule ${pool} --daily 30`, 'snapshot-schedule');
+}
+
+function history({ status: { pool, snapshots: state }, now, scheduled: [first] }: Evidence): Verdict {
+  const schedule = state?.schedule;
+  // The first snapshot of the present period may be only a moment old.
+  const spans = schedule ? activePeriods(schedule).map((period) => (schedule[period] - 1) * PERIOD_DAYS[period]) : [];
+  if (first !== undefined && Math.max(0, ...spans) >= HISTORY_DAYS_MIN)
+    return covered(
+      `No client can change a snapshot. The schedule keeps them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
+    );
+  const message = 'The pool keeps no snapshots for two weeks, so a client that encrypts files may be noticed too late.';
+  return open('short', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
+}
+
+function intruder({ status: { backups } }: Evidence): Verdict | undefined {
+  const message =
+    'Whoever controls this machine can delete its snapshots, and every backup that it can write to. Keep one backup on a disk that is ' +
+    'unplugged, in a bucket with Object Lock, or behind a restricted ssh key. The pool does not verify that, so dismiss this once it is so.';
+  // Without a backup, the point `backup` says what to do first.
+  return backups?.length ? open(backups.map(({ target }) => target).join(' '), message, null, 'backups') : undefined;
+}
+
+function addBackup(pool: string): string {
+  return `backup add ${pool} NAME --to ADDRESS --backup-key-file FILE --every 1d --keep daily=30,monthly=12`;
+}
+
+function coverage({ status: { pool, backups } }: Evidence): Verdict | undefined {
+  if (!backups) return open('unknown', 'The definitions of the backups cannot be read.', `status ${pool}`);
+  if (backups.some(({ path }) => path === '/')) return undefined;
+  const paths = [...new Set(backups.map(({ path }) => path))].join(', ');
+  const message = paths === '' ? 'The pool has no backup.' : `The backups copy only ${paths}.`;
+  return open(paths, `${message} Files without one are lost with the machine.`, addBackup(pool), 'backup-add');
+}
+
+function backupState({ status: { pool }, now }: Evidence, backup: BackupReport): Verdict {
+  const { name, last_good: good, last_failure: failure, every_seconds: every } = backup;
+  const [run, warnings] = [`backup run ${pool} ${name}`, backupWarnings(backup, pool).join(' ')];
+  if (warnings !== '')
+    return open(JSON.stringify([backup.damage?.points, backup.risks]), warnings, `backup check ${pool} ${name}`, 'backups');
+  if (failure !== null) return open(`failed ${good?.at}`, `Backup "${name}" has failed: ${failure.message}.`, run, 'backups');
+  if (good === null) return open('new', `Backup "${name}" has made no complete copy yet.`, run, 'backups');
+  if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
+  const age = `Backup "${name}" has a good copy of ${backup.path} that is ${spanText(now - good.at)} old`;
+  if (every !== null) return covered(`${age}, and runs every ${spanText(every)}.`);
+  // The point returns when the operator has forgotten the backup for a month.
+  const isOld = now - good.at > PERIOD_DAYS.monthly * DAY_SECONDS;
+  return open(isOld ? `manual ${good.at}` : 'manual', `${age}, but runs only on request.`, run, 'backups');
+}
+
+function isElsewhere(address: string): boolean {
+  if (isDirectoryAddress(address)) return false;
+  const url = address.startsWith('s3://') ? (new URLSearchParams(address.split('?')[1]).get('endpoint') ?? 'https://s3') : address;
+  return !URL.canParse(url) || !isLoopbackHost(new URL(url).hostname);
+}
+
+function offSite({ status: { pool, backups } }: Evidence): Verdict | undefined {
+  const whole = backups?.filter(({ path }) => path === '/') ?? [];
+  const candidates = whole.length > 0 ? whole : (backups ?? []);
+  const remote = candidates.filter(({ target }) => isElsewhere(target));
+  const good = remote.find(({ last_good: copy, overdue }) => copy !== null && !overdue);
+  if (good !== undefined) return covered(`Backup "${good.name}" is on another machine. Only you know whether that is in another building.`);
+  // The point of that backup is open.
+  if (remote.length > 0 || candidates.length === 0) return undefined;
+  const message =
+    'Every backup is attached to this machine, and would burn with it. Dismiss this if you keep its disk in another building.';
+  return open(candidates.map(({ target }) => target).join(' '), message, addBackup(pool), 'backup-add');
+}
+
+function poolKey({ status: { pool }, poolKeys }: Evidence): Verdict {
+  if (poolKeys === undefined) return covered('The pool is not encrypted, so its disks need no key.');
+  const message = 'Nothing opens this pool without a key. Dismiss this once its recovery key is on paper, away from this machine.';
+  return open(poolKeys, message, `encryption status ${pool}`);
+}
+
+function backupKey({ status: { pool } }: Evidence, name: string, fingerprint: string): Verdict {
+  const message = `Nothing restores backup "${name}" without its key. Dismiss this once the key and the recovery sheet are away from this machine.`;
+  return open(fingerprint, message, `backup sheet ${pool} ${name}`, 'backups');
+}
+
+function alerts({ status: { pool, cluster }, now, receivers }: Evidence): Verdict {
+  const owner = cluster === undefined ? pool : `${cluster.name} --all`;
+  if (typeof receivers === 'string') return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);
+  // A disk that has gone is only a warning.
+  const wanting = receivers.filter(({ level }) => level !== 'critical');
+  if (wanting.length === 0) {
+    const message = 'The pool warns nobody, so disks can fail one after the other without anyone noticing.';
+    return open('none', message, `alert add ${owner} --mail ADDRESS --smtp SERVER`, 'alert-add');
+  }
+  const failing = wanting.find(({ error }) => error !== null);
+  if (failing !== undefined) {
+    const message = `Alerts do not reach ${failing.receiver}: ${failing.error}.`;
+    return open(`failing ${failing.id} ${failing.delivered_at}`, message, `alert test ${owner}`, 'alerts');
+  }
+  const [latest] = wanting.toSorted((a, b) => (b.delivered_at ?? 0) - (a.delivered_at ?? 0));
+  if (typeof latest?.delivered_at === 'number')
+    return covered(`${latest.receiver} accepted a message ${spanText(now - latest.delivered_at)} ago.`);
+  // The nodes of a cluster send its tests, and no partition learns of them.
+  const remedy = cluster === undefined ? '' : ' Dismiss this once a test has arrived.';
+  return open('untested', `No alert or test is known to have reached a receiver.${remedy}`, `alert test ${owner}`, 'alerts');
+}
+
+function running({ status: { pool, state } }: Evidence): Verdict | undefined {
+  const message = 'The pool is neither mounted nor served, so it takes no snapshots, runs no backups and scrubs, and sends no alerts.';
+  return state === 'unmounted' ? open('closed', message, `systemd install ${pool} MOUNTPOINT --enable`) : undefined;
+}
+
+export function examine(evidence: Evidence): Finding[] {
+  type Row = readonly [Threat, id: string, Verdict | undefined];
+  const rows: Row[] = [
+    ['disk', 'redundancy', redundancy(evidence)],
+    ['disk', 'smart', hardware(evidence)],
+    ['disk', 'scrub', scrub(evidence)],
+    ['deletion', 'snapshots', snapshots(evidence)],
+    ['ransomware', 'history', history(evidence)],
+    ['ransomware', 'intruder', intruder(evidence)],
+    ['fire', 'backup', coverage(evidence)],
+    ...(evidence.status.backups ?? []).map((backup): Row => ['fire', `backup:${backup.name}`, backupState(evidence, backup)]),
+    ['fire', 'off-site', offSite(evidence)],
+    ['key', 'pool-key', poolKey(evidence)],
+    ...[...evidence.backupKeys].map(([name, fingerprint]): Row => ['key', `backup-key:${name}`, backupKey(evidence, name, fingerprint)]),
+    ['silence', 'alerts', alerts(evidence)],
+    ['silence', 'running', running(evidence)],
+  ];
+  return rows.flatMap(([threat, id, verdict]) => (verdict === undefined ? [] : [{ id, threat, ...verdict }]));
+}

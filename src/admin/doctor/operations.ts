@@ -1,0 +1,95 @@
+/** The operations that report what could still lose a pool's files, and that dismiss such a point. */
+import * as v from 'valibot';
+import { slotFingerprint } from '../../base/crypto/key-slots.js';
+import { about, flag, integer, text } from '../../base/data/schemas.js';
+import { asOperatingError, orElse, refuse } from '../../base/errors.js';
+import { digestOf } from '../../frontend/console/api/secrets.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { dismissedKey, encodeSetting, jsonSetting } from '../../index/schema/pool-rows.js';
+import type { Host } from '../api/host.js';
+import { operation } from '../api/operation.js';
+import type { Finding } from './examine.js';
+import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
+
+async function findings(host: Host): Promise<Finding[]> {
+  const { pool, clock, backups, events, scheduler } = host;
+  const [status, definitions] = [await host.status(), await backups.definitions.all().catch(orElse([]))];
+  const backupKeys = definitions.flatMap(({ name, target: { key, sealed, address } }) =>
+    key?.master === undefined && sealed === undefined ? [] : [[name, key?.slot ? slotFingerprint(key.slot) : address] as const],
+  );
+  return (await import('./examine.js')).examine({
+    status,
+    now: clock.now().seconds,
+    scrubs: pool.jobs.history('scrub'),
+    scrubIntervalSeconds: pool.settings.scrubIntervalMs / 1000,
+    scheduled: pool.namespace.snapshots.all().flatMap(({ scheduled, created }) => (scheduled ? created.seconds : [])),
+    scheduleFailure: scheduler.task.failure?.message,
+    receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
+    poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
+    backupKeys: new Map(backupKeys),
+  });
+}
+
+const markOf = ({ id, cause }: Finding): string => digestOf(`${id}\n${cause}`).slice(0, 16);
+
+/** A damaged row dismisses nothing. */
+const readMarks = async (view: Pick<IndexStore, 'get'>): Promise<string[]> =>
+  (await jsonSetting(view, dismissedKey(), v.array(text))) ?? [];
+
+async function report({ pool, cluster }: Host, found: readonly Finding[]): Promise<DoctorReport> {
+  const marks = await readMarks(pool.index);
+  return doctorReport(
+    found.map((finding): Point => {
+      const { id, threat, state, message, command, action } = finding;
+      const shown = state === 'open' && marks.includes(markOf(finding)) ? 'dismissed' : state;
+      return { id, threat, state: shown, message, command, action, ...(cluster && { partition: cluster.partition }) };
+    }),
+  );
+}
+
+const route = { merge: (answers: readonly DoctorReport[]) => doctorReport(answers.flatMap(({ points }) => points)) };
+
+export const doctorOperations = [
+  operation({
+    name: 'doctor',
+    summary: "Report what could still lose the pool's files",
+    access: 'console',
+    changes: false,
+    request: {},
+    answer: doctorReportSchema,
+    route,
+    run: async (host) => report(host, await findings(host)),
+  }),
+  operation({
+    name: 'doctor-dismiss',
+    summary: 'Dismiss an open point until its cause changes, or take that back; report all points',
+    access: 'console',
+    changes: true,
+    request: {
+      id: text,
+      dismissed: v.optional(flag, true),
+      partition: about('In a cluster, the default is all partitions.', v.optional(integer(0))),
+    },
+    answer: doctorReportSchema,
+    route,
+    audit: { fields: ['id', 'dismissed', 'partition'] },
+    async run(host, { id, dismissed, partition }) {
+      const { pool, cluster } = host;
+      const found = await findings(host);
+      const open = found.filter(({ state }) => state === 'open');
+      const chosen = partition === undefined || partition === cluster?.partition ? open.find((each) => each.id === id) : undefined;
+      if (chosen === undefined && cluster === undefined)
+        refuse('ENOENT', `the point "${id}" is not open`, '"ostraka doctor" lists the points.');
+      if (chosen === undefined) return report(host, found);
+      pool.namespace.objects.checkWritable();
+      await pool.index.transact(async (tx) => {
+        const before = await readMarks(tx);
+        // Marks whose cause is gone are dropped, which bounds the row.
+        const marks = open.filter((each) => (each === chosen ? dismissed : before.includes(markOf(each)))).map(markOf);
+        tx.put(dismissedKey(), encodeSetting(JSON.stringify(marks)));
+      });
+      await pool.index.durable();
+      return report(host, found);
+    },
+  }),
+];

@@ -1,0 +1,47 @@
+/** The operations behind `ostraka server`, and the operator's password. */
+import * as v from 'valibot';
+import { about, text, texts } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import { serverOptionsSchema } from '../../config/server-settings.js';
+import type { Service, ServerControl } from '../api/host.js';
+import { nothing, operation, serviceOperation } from '../api/operation.js';
+
+const serverOf = ({ server }: Service): ServerControl => server ?? refuse('EINVAL', 'a node of a cluster is started with "ostraka serve"');
+
+export const serverOperations = [
+  serviceOperation({
+    name: 'server-start',
+    summary: 'Set the root credentials, take over the settings that the disks hold, and serve S3 and the console',
+    access: 'socket',
+    changes: true,
+    request: { user: text, password: text, options: serverOptionsSchema },
+    answer: v.object({ warnings: texts }),
+    audit: { fields: ['options'] },
+    run: async (service, { user, password, options }) => ({ warnings: await serverOf(service).start(user, password, options) }),
+  }),
+  serviceOperation({
+    name: 'server-store',
+    summary: "Copy this machine's alert receivers and the settings of its servers to the disks of a server's pool",
+    access: 'socket',
+    changes: true,
+    request: {},
+    answer: nothing,
+    audit: { when: () => false },
+    run: async (service) => (await serverOf(service).store(), {}),
+  }),
+  operation({
+    name: 'console-password',
+    summary: "Set the name and the password of the console's operator; without them, remove both",
+    access: 'named',
+    changes: true,
+    route: 'accounts',
+    request: { operator: v.optional(v.strictObject({ name: text, password: text })) },
+    answer: v.object({ name: about('It is null if only a link or a provider signs the operator in.', v.nullable(text)) }),
+    audit: { answer: ['name'] },
+    async run({ operator, isServer }, request) {
+      if (isServer) refuse('EINVAL', 'the operator of this pool is the root user of "ostraka server"', 'Change its two variables.');
+      await operator.set(request.operator);
+      return { name: request.operator?.name ?? null };
+    },
+  }),
+];

@@ -1,0 +1,61 @@
+/** `ostraka doctor`: shows what could still lose a pool's files, and what to do about it. */
+import { THREATS, type DoctorReport, type Point } from '../../../admin/doctor/report.js';
+import { isErrno, refuse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { remoteCommand } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
+import type { Output } from '../../shared/output.js';
+import { POOL, repeated } from '../../shared/parameters.js';
+
+function printPoint(output: Output, { id, state, message, command, partition }: Point): void {
+  const { red, green, yellow, cyan } = output.colours;
+  const colour = { open: red, covered: green, dismissed: yellow }[state];
+  output.line(`  ${colour(state)} (${id}${partition === undefined ? '' : `, partition ${partition}`})`);
+  output.paragraph(message, 4);
+  if (state === 'open' && command !== null) output.line(`    ${cyan(command)}`);
+}
+
+export function printDoctor(output: Output, pool: string, { points, open }: DoctorReport, onlyOpen = false): void {
+  for (const [threat, title] of Object.entries(THREATS)) {
+    const shown = points.filter((point) => point.threat === threat && (!onlyOpen || point.state === 'open'));
+    if (shown.length === 0) continue;
+    output.line(output.colours.bold(title));
+    for (const point of shown) printPoint(output, point);
+    output.line();
+  }
+  const dismissed = points.filter(({ state }) => state === 'dismissed').length;
+  if (open === 0) output.line(`No point is open${dismissed === 0 ? '' : `, and ${plural(dismissed, 'is', 'are')} dismissed`}.`);
+  else output.line(`${plural(open, 'point is', 'points are')} open. To accept one as it is: ostraka doctor ${pool} --dismiss POINT`);
+}
+
+export const doctor = remoteCommand('doctor', "show what could still lose a pool's files, and what to do about it", {
+  takes: {
+    ...POOL,
+    '--dismiss <POINT>': repeated('accept an open point, until its cause changes'),
+    '--undismiss <POINT>': repeated('open a dismissed point again'),
+  },
+  help: `
+The points cover a disk failure, a deletion, ransomware, fire, a lost key and a
+fault that nobody hears of. A point is covered by what the pool has observed,
+and not by a setting alone. The exit code is 7 while a point is open, unless an
+option has changed one.`,
+  examples: ['photos', 'photos --dismiss off-site'],
+}).action(async ({ output, pool, open }, { dismiss = [], undismiss = [] }) => {
+  const changes = [...dismiss.map((id) => ({ id, dismissed: true })), ...undismiss.map((id) => ({ id, dismissed: false }))];
+  const report = await open(
+    async (client) => {
+      let answer = await client.request({ verb: 'doctor' }).catch((thrown: unknown) => {
+        if (isErrno(thrown, 'EPROTO')) refuse('ENOTSUP', 'the running daemon is of an earlier version', `Run "ostraka restart ${pool}".`);
+        throw thrown;
+      });
+      const unknown = changes.find(({ id }) => !answer.points.some((point) => point.id === id && point.state !== 'covered'));
+      if (unknown !== undefined) refuse('ENOENT', `the point "${unknown.id}" is not open`, `"ostraka doctor ${pool}" lists the points.`);
+      for (const change of changes) answer = await client.request({ verb: 'doctor-dismiss', ...change });
+      return answer;
+    },
+    { quiet: changes.length === 0 },
+  );
+  printDoctor(output, pool, report);
+  output.result({ pool, ...report });
+  if (report.open > 0 && changes.length === 0) process.exitCode = exitCodes.found.code;
+});

@@ -1,0 +1,172 @@
+/**
+ * Finds the pool that the directories of `ostraka server` hold, or creates it. One superblock among them, even a damaged one, rules a new
+ * pool out. So does any sign that an empty directory stands where a volume belongs.
+ */
+import { mkdir, readdir, rmdir } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { importPool } from '../../../admin/offline/import-pool.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { POOL_DISKS_MAX } from '../../../base/limits.js';
+import { exists } from '../../../base/owned-files.js';
+import { plural } from '../../../base/plural.js';
+import { shellWord } from '../../../base/printable.js';
+import { formatCode, type Code } from '../../../base/values/code.js';
+import { configuredMountpoints } from '../../../config/fstab.js';
+import { dataPlaces, definedPools, findDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { newestState } from '../../../config/state-on-disks.js';
+import { withDirectory } from '../../../disk/identity/disk-opener.js';
+import { findPools, type FoundPool } from '../../../disk/identity/find-pools.js';
+import { STATE_DIRECTORY } from '../../../disk/identity/superblock-file.js';
+import { isMarked } from '../../../disk/identity/unfinished.js';
+import { liesIn } from '../../../disk/object/directory-address.js';
+import { placeOpener } from '../../../disk/places.js';
+import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { pathResolver } from '../../../frontend/fuse/physical-path.js';
+import { createPool } from '../../../pool/offline/create-pool.js';
+import { findForeignDisks } from '../../../pool/pool-disks.js';
+import type { Context } from '../../shared/context.js';
+
+const DEFAULT_NAME = 'main';
+
+export interface WantedPool {
+  readonly directories: readonly string[];
+  readonly name?: string | undefined;
+  readonly code?: Code | undefined;
+  readonly witness?: readonly string[] | undefined;
+}
+
+/** Expands MinIO's {1...4}, and the shell's {1..4} for a container that has no shell. @throws OperatingError EINVAL */
+export function expandDirectories(words: readonly string[]): string[] {
+  const [left, found] = [[...words], [] as string[]];
+  for (let word = left.shift(); word !== undefined; word = left.shift()) {
+    if (/^\w+:\/\//.test(word))
+      refuse('EINVAL', 'a server takes only local directories', '"ostraka cluster" runs a pool on several machines.');
+    if (word === '') refuse('EINVAL', 'the name of a directory is empty');
+    const [range, from = '', to = ''] = /\{(\d+)\.{2,3}(\d+)\}/.exec(word) ?? [];
+    const count = range === undefined ? 1 : Number(to) - Number(from) + 1;
+    if (count < 1 || found.length + left.length + count > POOL_DISKS_MAX) refuse('EINVAL', `give 1 to ${POOL_DISKS_MAX} directories`);
+    const numbered = (_: unknown, at: number): string => word.replace(range ?? '', String(Number(from) + at).padStart(from.length, '0'));
+    if (range === undefined) found.push(resolve(word));
+    else left.unshift(...Array.from({ length: count }, numbered));
+  }
+  return found;
+}
+
+async function refuseMinio(directories: readonly string[]): Promise<void> {
+  for (const disk of directories)
+    if ((await readdir(disk).catch(orElse<string[]>([]))).includes('.minio.sys'))
+      throw new OperatingError('ENOTEMPTY', 'this directory holds the data of a MinIO server, which only MinIO can read', {
+        disk,
+        hint: 'Nothing was changed. Start this server on empty directories, keep MinIO running, and copy its buckets with "ostraka migrate".',
+      });
+}
+
+/** A new pool on a bare mount point, or in a container's own files, would hide the real one and be lost. */
+async function refuseBareDirectories(directories: readonly string[]): Promise<void> {
+  const [mounts, physical] = [await mountTable(), await pathResolver()];
+  const real = async (path: string): Promise<string> => (await physical(path)).path;
+  const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
+  const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter((point) => point !== '/' && !isMounted(point));
+  // The image and most runtimes set this variable. A shell in a development container may well use its own files.
+  const isContainer = process.pid === 1 || Boolean(process.env.container);
+  for (const disk of directories) {
+    const path = await real(disk);
+    const bare = unmounted.find((point) => liesIn(path, point));
+    if (bare !== undefined) refuse('ENXIO', `the disk of ${bare} is not mounted`, `No pool was created. Run: mount ${shellWord(bare)}`);
+    if (isContainer && (mountOf(mounts, path)?.mountpoint ?? '/') === '/')
+      throw new OperatingError('ENXIO', 'this directory is no volume, so its data would be lost with the container', {
+        disk,
+        hint: 'No pool was created. Mount a volume there.',
+      });
+  }
+}
+
+const ownState = (): string | undefined => (process.env.OSTRAKA_STATE_DIR ? resolve(process.env.OSTRAKA_STATE_DIR) : undefined);
+
+async function create(
+  { folders, output }: Context,
+  { directories, name = DEFAULT_NAME, code, witness = [] }: WantedPool,
+): Promise<PoolDefinition> {
+  const all = [...directories, ...witness];
+  const known = await Promise.all((await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)));
+  const earlier = known.find((each) => each?.name === name || each?.members.some(({ directory }) => all.includes(directory)));
+  if (earlier !== undefined) {
+    const isHere = earlier.members.some(({ directory }) => all.includes(directory));
+    throw new OperatingError(
+      isHere ? 'ENXIO' : 'EEXIST',
+      `pool "${earlier.name}" was in ${dataPlaces(earlier.members).join(', ')}, and none of its disks is given`,
+      {
+        hint: `No pool was created. Mount its disks, or remove it with "ostraka destroy ${earlier.name}".${isHere ? '' : ' A second pool needs --name.'}`,
+      },
+    );
+  }
+  await refuseBareDirectories(all);
+  const made: string[] = [];
+  try {
+    for (const directory of all)
+      if (!(await exists(directory)) && (await exists(dirname(directory)))) await mkdir(directory).then(() => made.push(directory));
+    const server = { stateFolder: ownState() ?? join(directories[0] ?? '', STATE_DIRECTORY) };
+    const { definition, warnings, notes } = await createPool({
+      folders,
+      name,
+      disks: directories,
+      code,
+      witnesses: witness,
+      zones: [],
+      server,
+    });
+    output.warnings(warnings);
+    output.lines([
+      ...notes,
+      `Created pool "${name}" on ${plural(directories.length, 'directory', 'directories')}, with code ${definition.code}.`,
+    ]);
+    return definition;
+  } catch (thrown) {
+    for (const directory of made) await rmdir(directory).catch(ignoreFailure);
+    throw asOperatingError(thrown);
+  }
+}
+
+async function adopt({ folders, output }: Context, wanted: WantedPool, { membership, found }: FoundPool): Promise<PoolDefinition> {
+  // A copy of a disk from another time must not keep the others from being served.
+  const foreign = await findForeignDisks(placeOpener(), membership.poolId, [...found.values()]);
+  for (const [disk, { message }] of foreign) output.warning(`${disk} is not used: ${message}`);
+  const directories = [...found.values()].filter((directory) => !foreign.has(directory));
+  const known = await Promise.all((await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)));
+  const same = known.find(
+    (each) => each?.poolId === membership.poolId && each.members.some(({ directory }) => directories.includes(directory)),
+  );
+  const disks = dataPlaces(membership.members).filter((directory) => directories.includes(directory));
+  const stateFolder = ownState() ?? (await newestState(disks)) ?? join(disks[0] ?? '', STATE_DIRECTORY);
+  const { definition } = await importPool({ folders, directories, name: wanted.name ?? same?.name, stateFolder });
+  if (wanted.code !== undefined && formatCode(wanted.code) !== definition.code)
+    output.warning(`the pool keeps its code ${definition.code}. "ostraka class" changes it.`);
+  return definition;
+}
+
+/** @throws OperatingError */
+export async function serverPool(context: Context, wanted: WantedPool): Promise<PoolDefinition> {
+  const all = [...wanted.directories, ...(wanted.witness ?? [])];
+  await refuseMinio(all);
+  const { pools, failures } = await findPools(placeOpener(), all);
+  const isUnfinished = async ({ found }: FoundPool): Promise<boolean> =>
+    (await Promise.all([...found.values()].map((directory) => withDirectory(placeOpener(), directory, isMarked)))).every(Boolean);
+  const [pool, other] = pools;
+  if (other !== undefined) {
+    const places = pools.map(({ membership, found }) => `"${membership.poolName}" in ${[...found.values()].join(', ')}`);
+    refuse('EINVAL', `the directories belong to ${pools.length} pools: ${places.join('; ')}`, 'Give those of one pool.');
+  }
+  if (pool === undefined || (await isUnfinished(pool))) {
+    // Creating the pool words a directory that cannot be entered.
+    for (const { error } of failures) if (!['ENOENT', 'EACCES'].includes(error.code)) throw error;
+    return create(context, wanted);
+  }
+  const definition = await adopt(context, wanted, pool);
+  for (const { directory, error } of failures) {
+    const isExtra = isErrno(error, 'ENOENT') && !definition.members.some((member) => member.directory === directory);
+    const remedy = `To use it, run "ostraka disk ${pool.missing.length > 0 ? 'replace' : 'add'}", or use the console.`;
+    if (isExtra) context.output.warning(`${directory} is not a disk of the pool. ${remedy}`);
+    else if (!isErrno(error, 'ENOENT')) context.output.warning(`${directory} is not used: ${error.message}`);
+  }
+  return definition;
+}

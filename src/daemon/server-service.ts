@@ -1,0 +1,138 @@
+/**
+ * Starts the servers for `ostraka server`, and keeps a copy of their settings and of the alert receivers in the index. A machine that has
+ * only the disks takes them from there, once. From then on its own files count, and every change of them is copied before it is answered.
+ */
+import { statfs } from 'node:fs/promises';
+import * as v from 'valibot';
+import type { OperatorAccount } from '../admin/access/operator-account.js';
+import { setRoot } from '../admin/accounts/root.js';
+import type { Service, ServerControl } from '../admin/api/host.js';
+import { must } from '../base/assert.js';
+import { Mutex } from '../base/async/mutex.js';
+import { text } from '../base/data/schemas.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
+import { DAY_MS, MiB } from '../base/limits.js';
+import { consoleSettingsSchema } from '../config/console-settings.js';
+import type { Folders } from '../config/folders.js';
+import { AUDIT_BYTES_DEFAULT, AUDIT_BYTES_MIN } from '../config/limits.js';
+import { changeDefinition, readDefinition, type PoolDefinition } from '../config/pool-definition.js';
+import { s3SettingsSchema, websiteSettingsSchema } from '../config/s3-settings.js';
+import { withServerOptions, type ServerOptions } from '../config/server-settings.js';
+import { isOnDisk } from '../config/state-on-disks.js';
+import { readOnlyError } from '../index/api/index-store.js';
+import { decodeSetting, encodeSetting, serverSettingsKey } from '../index/schema/pool-rows.js';
+import { readReceiverList, receiverListSchema, restoreReceivers } from '../monitoring/alerts/receivers.js';
+import type { Pool } from '../pool/pool.js';
+
+const SCRUB_INTERVAL_MS = 30 * DAY_MS;
+/** The pool leaves a fiftieth of a disk free. The audit log may take a quarter of that. */
+const AUDIT_SHARE = 1 / 200;
+
+const copySchema = v.object({
+  s3: v.optional(s3SettingsSchema),
+  website: v.optional(websiteSettingsSchema),
+  console: v.optional(consoleSettingsSchema),
+  alerts: v.optional(receiverListSchema),
+});
+
+interface Parts {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  readonly pool: Pool;
+  readonly operator: OperatorAccount;
+}
+
+class Server implements ServerControl {
+  readonly #storing = new Mutex();
+
+  constructor(
+    private readonly service: Service,
+    private readonly parts: Parts,
+  ) {}
+
+  async start(user: string, password: string, options: ServerOptions): Promise<string[]> {
+    const { folders, definition, pool, operator } = this.parts;
+    const warnings: string[] = [];
+    const warn = (what: string) => (thrown: unknown) => void warnings.push(`${what}: ${asOperatingError(thrown).message}`);
+    await setRoot(pool.namespace.objects.accounts, operator, user, password);
+    await this.#setDefaults().catch(warn('the scrub schedule was not stored'));
+    const own = await readDefinition(folders, definition.name);
+    const isNew = own.server !== undefined && own.server.restored !== true;
+    const copy = isNew ? await this.#readCopy().catch(warn('the settings on the disks cannot be read, so the defaults apply')) : undefined;
+    if (copy?.alerts !== undefined) await restoreReceivers(folders, definition.name, copy.alerts);
+    const wanted = withServerOptions({ s3: own.s3 ?? copy?.s3, console: own.console ?? copy?.console }, options);
+    await this.service.configureS3(wanted.s3);
+    await this.service.configureConsole(wanted.console);
+    const website = own.website ?? copy?.website;
+    if (website !== undefined) await this.service.configureWebsites(website).catch(warn('the websites are not served'));
+    if (isNew)
+      await changeDefinition(folders, definition.name, (now) => ({
+        ...now,
+        website,
+        server: now.server && { ...now.server, restored: true },
+      }));
+    await this.store().catch((thrown: unknown) => void warnings.push(asOperatingError(thrown).message));
+    return warnings;
+  }
+
+  store(): Promise<void> {
+    const { folders, definition, pool } = this.parts;
+    const copy = async (): Promise<void> => {
+      const { server, s3, website, console } = await readDefinition(folders, definition.name);
+      if (server?.restored !== true) return;
+      const json = JSON.stringify({ s3, website, console, alerts: await readReceiverList(folders, definition.name) });
+      if (json === (await this.#readRow().catch((thrown: unknown) => asOperatingError(thrown)))) return;
+      if (!pool.index.writable) throw readOnlyError('EROFS');
+      const value = encodeSetting(await pool.secrets.seal(json));
+      await pool.index.transact((tx) => tx.put(serverSettingsKey(), value));
+      await pool.index.durable();
+    };
+    if (definition.server === undefined) return Promise.resolve();
+    return this.#storing.enqueue(copy).catch((thrown: unknown) => {
+      const { code, message } = asOperatingError(thrown);
+      throw new OperatingError(code, `the settings apply, but are not on the disks, so a new container would lack them: ${message}`);
+    });
+  }
+
+  async #readRow(): Promise<string | undefined> {
+    const { index, secrets } = this.parts.pool;
+    const value = await index.get(serverSettingsKey());
+    return value && secrets.open(decodeSetting(value));
+  }
+
+  async #readCopy(): Promise<v.InferOutput<typeof copySchema>> {
+    const parsed = v.safeParse(v.pipe(text, v.parseJson(), copySchema), (await this.#readRow()) ?? '{}');
+    if (parsed.success) return parsed.output;
+    throw new OperatingError('EBADMSG', 'they are damaged, or a newer release wrote them');
+  }
+
+  async #setDefaults(): Promise<void> {
+    const { folders, pool } = this.parts;
+    const { scrubIntervalMs, auditBytes } = pool.settingsStore.stored;
+    if (scrubIntervalMs !== undefined) return;
+    const space = auditBytes === undefined && isOnDisk(folders.state) ? await statfs(folders.state) : undefined;
+    const fitting = space === undefined ? Infinity : Math.floor((space.blocks * space.bsize * AUDIT_SHARE) / MiB) * MiB;
+    const audit = fitting < AUDIT_BYTES_DEFAULT && { auditBytes: Math.max(AUDIT_BYTES_MIN, fitting) };
+    await pool.changeSettings({ scrubIntervalMs: SCRUB_INTERVAL_MS, ...audit });
+  }
+}
+
+/** Returns the service with `server`, and with changes that reach the disks. */
+export function withServer(service: Service, parts: Parts): Service {
+  const [server, alerts] = [new Server(service, parts), must(service.alerts, 'a daemon has receivers of its own')];
+  const stored =
+    <In, Out>(change: (wanted: In) => Promise<Out>) =>
+    async (wanted: In): Promise<Out> => {
+      const result = await change(wanted);
+      await server.store();
+      return result;
+    };
+  return {
+    ...service,
+    server,
+    configureS3: stored((settings) => service.configureS3(settings)),
+    configureWebsites: stored((settings) => service.configureWebsites(settings)),
+    configureConsole: stored((settings) => service.configureConsole(settings)),
+    alerts: { receivers: () => alerts.receivers(), changeReceivers: stored((edit) => alerts.changeReceivers(edit)) },
+  };
+}
