@@ -11,6 +11,7 @@ type Verb = readonly [summary: string, load: (context: Context) => Promise<Decla
 /** The verbs under the headings of the help. They load on demand, because loading all takes longer than most of them run. */
 const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
   'Common commands:': {
+    setup: ['set up a protected file server, step by step', async () => (await import('./commands/starting/setup.js')).setup],
     server: ['run an S3 server on some directories', async () => (await import('./commands/starting/server.js')).server],
     doctor: ['show what could still lose your files', async () => (await import('./commands/monitoring/doctor.js')).doctor],
     init: ['create a pool from empty directories', async () => (await import('./commands/pools/init.js')).init],
@@ -108,9 +109,9 @@ address, with the token in OSTRAKA_TOKEN. A command that can do this lists the
 option in its help.
 
 Example:
-  ostraka init photos --disk /mnt/a /mnt/b /mnt/c
-  ostraka mount photos /srv/photos
+  ostraka setup
   ostraka status photos
+  ostraka doctor photos
 `;
 
 const subcommandTerm = (command: Command): string => `${[command.name(), ...command.aliases()].join('|')} ${command.usage()}`;

@@ -28,6 +28,9 @@ import { unitFolder, replaceFile, mountsToWaitFor, ownCommand, fstabEntries, rea
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
 
+/** The setting `scrub-interval` then starts the scrubs, if anything does. */
+const isNoScrub = (calendar: string): boolean => calendar.trim().toLowerCase() === 'off';
+
 export const systemd = noun('systemd', 'run a pool as a service that is mounted at boot, monitored, and scrubbed monthly', {
   examples: ['install photos /srv/photos --enable'],
 }).of([
@@ -40,7 +43,7 @@ export const systemd = noun('systemd', 'run a pool as a service that is mounted 
       '--print': 'print the units instead of writing them',
       '--enable': 'start the service now and at every boot',
       '--unit-dir <DIR>': 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
-      '--scrub <CALENDAR>': { about: 'when to scrub, as a calendar event of systemd.time(7)', default: 'monthly' },
+      '--scrub <CALENDAR>': { about: 'when to scrub, as a calendar event of systemd.time(7), or off', default: 'monthly' },
       '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
     },
     help: `
@@ -59,7 +62,11 @@ Example:
     warnOfOptions(context, given.options, false);
     const options = await unitOptions(context, pool, mountpoint, given);
     const folder = unitFolder(unitDir);
-    const units = unitsOf(options).map(({ name, text }) => ({ path: join(folder, name), text }));
+    const { service, timer } = unitNames(pool);
+    const hasTimer = !isNoScrub(given.scrub);
+    const units = unitsOf(options)
+      .filter(({ name }) => hasTimer || name !== timer)
+      .map(({ name, text }) => ({ path: join(folder, name), text }));
     const result = { pool, mountpoint: options.mountpoint ?? null, units };
     if (print) {
       output.fileText(units.map(({ path, text }) => `# ${printable(path)}\n${text.trimEnd()}`).join('\n\n'));
@@ -79,8 +86,11 @@ Example:
         output.warning(
           `${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`,
         );
-    const { service, timer } = unitNames(pool);
-    const start = ['enable', '--now', service, timer];
+    if (!hasTimer && (await exists(join(folder, timer)))) {
+      if (await isManaged()) await systemctl(['disable', '--now', timer]);
+      await rm(join(folder, timer));
+    }
+    const start = ['enable', '--now', service, ...(hasTimer ? [timer] : [])];
     if (await isManaged()) await systemctl(['daemon-reload']);
     else if (enable)
       refuse('ENOTCONN', 'systemd is not running, so nothing was enabled', 'The units were written. Enable them once systemd is running.');
@@ -134,7 +144,7 @@ async function unitOptions(
   { options: optionLists, scrub: scrubCalendar, credential }: { options: string[]; scrub: string; credential?: string },
 ): Promise<UnitOptions> {
   const { folders } = context;
-  await checkScrubCalendar(scrubCalendar);
+  if (!isNoScrub(scrubCalendar)) await checkScrubCalendar(scrubCalendar);
   const physical = await pathResolver();
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
@@ -232,7 +242,7 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
 }
 
 /** sd_booted(3). */
-async function isManaged(): Promise<boolean> {
+export async function isManaged(): Promise<boolean> {
   return stat('/run/systemd/system').then((found) => found.isDirectory(), orElse(false));
 }
 

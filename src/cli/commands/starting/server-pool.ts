@@ -35,19 +35,23 @@ export interface WantedPool {
   readonly witness?: readonly string[] | undefined;
 }
 
-/** Expands MinIO's {1...4}, and the shell's {1..4} for a container that has no shell. @throws OperatingError EINVAL */
+/** Expands MinIO's {1...4}, and the shell's {1..4} and {a,b} where no shell has. @throws OperatingError EINVAL */
 export function expandDirectories(words: readonly string[]): string[] {
   const [left, found] = [[...words], [] as string[]];
   for (let word = left.shift(); word !== undefined; word = left.shift()) {
     if (/^\w+:\/\//.test(word))
-      refuse('EINVAL', 'a server takes only local directories', '"ostraka cluster" runs a pool on several machines.');
+      refuse(
+        'EINVAL',
+        'this command takes only local directories',
+        'See "ostraka init" for stores, and "ostraka cluster" for several machines.',
+      );
     if (word === '') refuse('EINVAL', 'the name of a directory is empty');
-    const [range, from = '', to = ''] = /\{(\d+)\.{2,3}(\d+)\}/.exec(word) ?? [];
-    const count = range === undefined ? 1 : Number(to) - Number(from) + 1;
+    const [braces, from, to, list] = /\{(?:(\d+)\.{2,3}(\d+)|([^{}]*,[^{}]*))\}/.exec(word) ?? [];
+    const count = from === undefined ? (list?.split(',').length ?? 1) : Number(to) - Number(from) + 1;
     if (count < 1 || found.length + left.length + count > POOL_DISKS_MAX) refuse('EINVAL', `give 1 to ${POOL_DISKS_MAX} directories`);
-    const numbered = (_: unknown, at: number): string => word.replace(range ?? '', String(Number(from) + at).padStart(from.length, '0'));
-    if (range === undefined) found.push(resolve(word));
-    else left.unshift(...Array.from({ length: count }, numbered));
+    const items = list?.split(',') ?? Array.from({ length: count }, (_, at) => String(Number(from) + at).padStart(from?.length ?? 0, '0'));
+    if (braces === undefined) found.push(resolve(word));
+    else left.unshift(...items.map((item) => word.replace(braces, () => item)));
   }
   return found;
 }
@@ -62,7 +66,7 @@ async function refuseMinio(directories: readonly string[]): Promise<void> {
 }
 
 /** A new pool on a bare mount point, or in a container's own files, would hide the real one and be lost. */
-async function refuseBareDirectories(directories: readonly string[]): Promise<void> {
+export async function refuseBareDirectories(directories: readonly string[]): Promise<void> {
   const [mounts, physical] = [await mountTable(), await pathResolver()];
   const real = async (path: string): Promise<string> => (await physical(path)).path;
   const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');

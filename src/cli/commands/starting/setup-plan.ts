@@ -1,0 +1,157 @@
+/** Turns the answers of `ostraka setup` into ordinary commands. It leaves out what is done already, so a failed run can be repeated. */
+import { join, resolve } from 'node:path';
+import { poolStatus } from '../../../admin/client/pool-status.js';
+import { refuse } from '../../../base/errors.js';
+import { exists } from '../../../base/owned-files.js';
+import { shellWord } from '../../../base/printable.js';
+import { normaliseDestination } from '../../../backup/open-destination.js';
+import { parseKeep } from '../../../backup/retention.js';
+import { isSshAddress } from '../../../backup/ssh/address.js';
+import { ownUid } from '../../../config/folders.js';
+import { readReceivers } from '../../../monitoring/alerts/receivers.js';
+import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
+import { readPassword } from '../../keys/read-secret.js';
+import type { Context } from '../../shared/context.js';
+import { unitNames } from '../mounting/service-units.js';
+import { readText, unitFolder } from '../mounting/system.js';
+import { isManaged } from '../mounting/systemd.js';
+import { fstabLinesOf } from '../pools/destroy.js';
+import { isOff, type Answers } from './setup-questions.js';
+
+const BACKUP_NAME = 'daily';
+const BACKUP_KEEP = 'daily=30,monthly=12';
+
+export interface Command {
+  readonly words: readonly string[];
+  /** A secret for its standard input. */
+  readonly input?: string | undefined;
+}
+
+/** If a command fails, the rest of its step is skipped. */
+export interface Step {
+  readonly title: string;
+  readonly commands: readonly Command[];
+  /** No later step can do without it. */
+  readonly isEssential?: true;
+}
+
+const run = (...words: readonly string[]): Command => ({ words });
+const ostraka = (...words: readonly string[]): Command => run('ostraka', ...words);
+const option = (name: string, value: string | undefined): string[] => (value === undefined ? [] : [name, value]);
+
+async function newKey(file: string): Promise<Command[]> {
+  if (await exists(file)) return [];
+  const script = `mkdir -p ${shellWord(join(file, '..'))} && umask 077 && head -c 32 /dev/urandom | base64 > ${shellWord(file)}`;
+  return [run('sh', '-c', `${script} && sync ${shellWord(file)} ${shellWord(join(file, '..'))}`)];
+}
+
+async function poolStep({ folders, keyFile }: Context, { name, existing, disk = [], code, encrypt }: Answers): Promise<Step> {
+  const key = encrypt && resolve(keyFile ?? join(folders.config, `${name}.key`));
+  const encryption = key === undefined ? [] : ['--encrypt', '--key-file', key, '--remember-key-file'];
+  const commands = [
+    ...(key === undefined ? [] : await newKey(key)),
+    ostraka('init', name, ...option('--code', code), ...encryption, '--disk', ...disk),
+  ];
+  return { title: 'Create the pool', commands: existing === undefined ? commands : [], isEssential: true };
+}
+
+async function mountStep({ folders, output, keyFile }: Context, { name, existing, mount, boot }: Answers): Promise<Step> {
+  const status = existing && (await poolStatus(folders, existing));
+  const runs = status !== undefined && status.state !== 'unmounted' && status.state !== 'dead';
+  if (runs && status.mountpoint !== mount)
+    refuse(
+      'EBUSY',
+      `pool "${name}" is ${status.mountpoint === null ? 'served without a mount' : `mounted at ${status.mountpoint}`}`,
+      `Run "ostraka stop ${name}" first.`,
+    );
+  const [key, directory] = [option('--key-file', existing && keyFile), (await exists(mount)) ? [] : [run('mkdir', '-p', mount)]];
+  const isInFstab = fstabLinesOf(await readText('/etc/fstab'), name).length > 0;
+  if (!boot || isInFstab || !(await isManaged())) {
+    if (boot && !isInFstab) output.warning('systemd is not running, so the pool will not be mounted at boot.');
+    return { title: 'Mount it', commands: runs ? [] : [...directory, ostraka('mount', name, mount, ...key)], isEssential: true };
+  }
+  const [{ service }, isRoot] = [unitNames(name), ownUid() === 0];
+  const folder = unitFolder(undefined);
+  const isEnabled = (
+    await Promise.all(['multi-user', 'default'].map((each) => exists(join(folder, `${each}.target.wants`, service))))
+  ).includes(true);
+  // A unit that exists may have options of its own.
+  const install =
+    isEnabled || (await exists(join(folder, service)))
+      ? run('systemctl', ...(isRoot ? [] : ['--user']), 'enable', '--now', service)
+      : ostraka('systemd', 'install', name, mount, '--scrub', 'off', '--enable', ...key);
+  const commands = [...directory, ...(runs ? [ostraka('unmount', name)] : []), install];
+  if (!isRoot) output.warning('the service of a user starts at boot only after "loginctl enable-linger".');
+  return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };
+}
+
+function snapshotStep({ name, snapshots }: Answers): Step {
+  const counts = snapshots === undefined || isOff(snapshots) ? undefined : parseKeep(snapshots);
+  const words =
+    counts === undefined ? ['--off'] : PERIODS.flatMap((period) => (counts[period] > 0 ? [`--${period}`, String(counts[period])] : []));
+  return { title: 'Take snapshots', commands: snapshots === undefined ? [] : [ostraka('snapshot', 'schedule', name, ...words)] };
+}
+
+async function alertStep(context: Context, answers: Answers): Promise<Step> {
+  const { name, mail, smtp, smtpPasswordFile, smtpSecurity, mailFrom, webhook, webhookFile } = answers;
+  const url = webhookFile === undefined ? webhook : await readPassword(context, webhookFile, '--webhook-file', 'once');
+  // The receiver of a failed run may have the wrong password.
+  const earlier = (await readReceivers(context.folders, name)).filter(({ target }) => target === mail || target === url);
+  const server = [
+    ...option('--smtp', smtp),
+    ...option('--smtp-password-file', smtpPasswordFile),
+    ...option('--smtp-security', smtpSecurity),
+  ];
+  const file = webhookFile === undefined || webhookFile === '-' ? undefined : webhookFile;
+  const added = [
+    ...(mail === undefined ? [] : [ostraka('alert', 'add', name, '--mail', mail, ...server, ...option('--mail-from', mailFrom))]),
+    ...(url === undefined
+      ? []
+      : [{ ...ostraka('alert', 'add', name, '--webhook-file', file ?? '-'), input: file === undefined ? url : undefined }]),
+  ];
+  const commands = [...earlier.map(({ id }) => ostraka('alert', 'remove', name, String(id))), ...added, ostraka('alert', 'test', name)];
+  return { title: 'Send alerts, and test them', commands: added.length === 0 ? [] : commands };
+}
+
+async function backupStep({ folders }: Context, { name, backup, backupKeyFile }: Answers, present: readonly string[]): Promise<Step> {
+  const title = 'Back up every day';
+  if (backup === undefined) return { title, commands: [] };
+  const address = normaliseDestination(backup);
+  const key = isSshAddress(address) ? undefined : resolve(backupKeyFile ?? join(folders.config, `${name}.backup-key`));
+  const how = [
+    '--every',
+    '1d',
+    '--keep',
+    BACKUP_KEEP,
+    ...option('--backup-key-file', key),
+    ...(present.includes(BACKUP_NAME) ? ['--replace'] : []),
+  ];
+  return {
+    title,
+    commands: [...(key === undefined ? [] : await newKey(key)), ostraka('backup', 'add', name, BACKUP_NAME, '--to', address, ...how)],
+  };
+}
+
+function consoleStep({ output }: Context, { name, console: listen, consolePasswordFile: file, yes }: Answers): Step {
+  const asks = listen !== undefined && output.interactive && yes === undefined;
+  const commands = [
+    ...(listen === undefined ? [] : [ostraka('console', 'enable', name, '--listen', listen)]),
+    ...(asks || file !== undefined ? [ostraka('console', 'password', name, ...option('--password-file', file))] : []),
+  ];
+  return { title: 'Serve the console', commands };
+}
+
+/** @param backups the names of those that the pool has */
+export async function planOf(context: Context, answers: Answers, backups: readonly string[]): Promise<Step[]> {
+  const { name, scrub } = answers;
+  const steps = [
+    await poolStep(context, answers),
+    await mountStep(context, answers),
+    { title: 'Verify all data regularly', commands: scrub === undefined ? [] : [ostraka('settings', name, `scrub-interval=${scrub}`)] },
+    snapshotStep(answers),
+    await alertStep(context, answers),
+    await backupStep(context, answers, backups),
+    consoleStep(context, answers),
+  ];
+  return steps.filter(({ commands }) => commands.length > 0);
+}

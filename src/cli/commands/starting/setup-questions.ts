@@ -1,0 +1,170 @@
+/** The options of `ostraka setup`, and the questions that stand for those which were not given. */
+import { resolve } from 'node:path';
+import { asOperatingError, refuse } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
+import { parseCode } from '../../../base/values/code.js';
+import { normaliseDestination } from '../../../backup/open-destination.js';
+import { parseKeep } from '../../../backup/retention.js';
+import { DEFAULT_CONSOLE_LISTEN } from '../../../config/console-settings.js';
+import { checkPoolName, dataPlaces, findDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { parseListen } from '../../../config/s3-settings.js';
+import { settingKey } from '../../../config/settings.js';
+import { checkTarget } from '../../../monitoring/alerts/receivers.js';
+import { previewPool } from '../../../pool/offline/create-pool.js';
+import type { Context } from '../../shared/context.js';
+import type { Given } from '../../shared/parameters.js';
+import { formatSize } from '../../shared/values.js';
+import { MAIL, parseSmtpServer } from '../monitoring/mail-options.js';
+import { expandDirectories, refuseBareDirectories } from './server-pool.js';
+
+export const DEFAULT_SNAPSHOTS = 'hourly=24,daily=30,monthly=12';
+export const DEFAULT_SCRUB = '30d';
+
+export const SETUP_OPTIONS = {
+  '[NEW]': 'the name of a new pool, or of one that exists',
+  '--disk <DIR...>': 'one empty directory on each disk',
+  '--code <K+M>': 'the erasure code, as for "ostraka init"',
+  '--encrypt': 'encrypt the pool, with the key of --key-file or with a new one',
+  '--mount <DIR>': 'the mount point (default: /srv/NAME)',
+  '--no-boot': 'mount the pool now, but install no systemd service',
+  '--scrub <INTERVAL>': `how often all data is verified, or off (default: ${DEFAULT_SCRUB})`,
+  '--snapshots <COUNTS>': `the snapshots to keep, or off (default: ${DEFAULT_SNAPSHOTS})`,
+  ...MAIL,
+  '--webhook-file <FILE>': 'send alerts to the URL in this file',
+  '--no-alert': 'send no alerts',
+  '--backup <ADDRESS>': 'back up daily to this directory, ssh:// or s3:// address',
+  '--backup-key-file <FILE>': "the backup's key; a new one is written if the file does not exist",
+  '--console <ADDRESS:PORT>': 'serve the web console here',
+  '--console-password-file <FILE>': 'the password with which "admin" signs in to it',
+  '--dry-run': 'show the plan, and change nothing',
+  '-y, --yes': 'ask nothing: take the defaults, and run the plan',
+} as const;
+
+export type Answers = Given<typeof SETUP_OPTIONS> & {
+  readonly name: string;
+  readonly existing: PoolDefinition | undefined;
+  readonly mount: string;
+  /** A URL that was typed. It is passed on through standard input. */
+  readonly webhook?: string | undefined;
+};
+
+export const isOff = (text: string): boolean => /^(off|no|none|n)$/i.test(text.trim());
+
+/** Resolves with the option if it was given, and otherwise asks until `check` accepts the answer. */
+type Settle = <T>(given: string | undefined, question: string, usual: string, check: (text: string) => T | Promise<T>) => Promise<T>;
+
+function settler({ output }: Context, asks: boolean): Settle {
+  return async (given, question, usual, check) => {
+    if (given !== undefined || !asks) return check(given ?? usual);
+    for (;;) {
+      const answer = (await output.ask(`${question}${usual === '' ? '' : ` [${usual}]`}: `)) ?? refuse('ECANCELED', 'nothing was changed');
+      try {
+        return await check(answer || usual);
+      } catch (thrown) {
+        output.error(asOperatingError(thrown));
+      }
+    }
+  };
+}
+
+function yesOrNo(text: string): boolean {
+  return /^y(es)?$/i.test(text) || (!isOff(text) && refuse('EINVAL', 'answer yes or no'));
+}
+
+/** Returns a check that keeps the text. */
+const checked =
+  (check: (text: string) => unknown) =>
+  (text: string): string => {
+    check(text);
+    return text;
+  };
+const unlessOff =
+  (check: (text: string) => unknown) =>
+  (text: string): string | undefined =>
+    text === '' || isOff(text) ? undefined : checked(check)(text);
+
+async function checkDisks({ folders, output }: Context, name: string, words: readonly string[], code?: string): Promise<string[]> {
+  if (words.length === 0)
+    refuse('EINVAL', 'a new pool needs disks', 'Give one empty directory on each disk, such as /mnt/a /mnt/b /mnt/c.');
+  const disks = expandDirectories(words);
+  await refuseBareDirectories(disks);
+  const layout = { folders, name, disks, code: code === undefined ? code : parseCode(code), witnesses: [], zones: [] };
+  const { codes, warnings } = await previewPool(
+    layout,
+    disks.map(() => ''),
+  );
+  const chosen = codes.find((each) => each.chosen);
+  if (chosen !== undefined)
+    output.note(
+      `Code ${chosen.code} gives ${formatSize(chosen.usable_bytes)}, and has parity for ${plural(parseCode(chosen.code).m, 'lost disk')}.`,
+    );
+  output.warnings(warnings);
+  return disks;
+}
+
+function checkExisting({ name, members, cluster, encryption }: PoolDefinition, { disk, encrypt }: Given<typeof SETUP_OPTIONS>): void {
+  if (cluster !== undefined) refuse('EINVAL', `"${name}" is a cluster`, `"ostraka doctor ${name}" shows what it lacks.`);
+  if (disk !== undefined && expandDirectories(disk).some((each) => !dataPlaces(members).includes(each)))
+    refuse('EEXIST', `pool "${name}" exists, and has other disks`, 'Choose another name, or add disks with "ostraka disk add".');
+  if (encrypt && encryption === undefined) refuse('EINVAL', `pool "${name}" exists, and cannot be encrypted later`);
+}
+
+async function alertAnswers(settle: Settle, given: Given<typeof SETUP_OPTIONS>, isNeeded: boolean): Promise<Partial<Answers>> {
+  if (!given.alert && (given.mail ?? given.webhookFile) !== undefined) refuse('EINVAL', '--no-alert cannot be combined with a receiver');
+  if (given.mail === undefined && given.smtp !== undefined) refuse('EINVAL', '--smtp needs --mail');
+  if (!given.alert || (given.mail === undefined && (given.webhookFile !== undefined || !isNeeded))) return {};
+  const target = await settle(given.mail, 'Where should alerts go? A mail address, the URL of a webhook, or "none"', '', (text) => {
+    if (text === '') refuse('EINVAL', 'a pool that warns nobody can lose disks unnoticed', 'Give --mail, --webhook-file or --no-alert.');
+    const type = given.mail === undefined && /^https?:/i.test(text) ? 'webhook' : 'mail';
+    return unlessOff(() => checkTarget({ type, target: text }))(text);
+  });
+  if (target === undefined || /^https?:/i.test(target)) return { mail: undefined, webhook: target };
+  const question = 'The mail server, as [USER@]HOST[:PORT], or "sendmail" for that of this machine';
+  const smtp = await settle(given.smtp, question, 'sendmail', (text) => (text === 'sendmail' ? undefined : checked(parseSmtpServer)(text)));
+  return { mail: target, smtp };
+}
+
+/** What an existing pool has already. Setup leaves it alone unless an option is given. */
+export interface Present {
+  readonly snapshots: boolean;
+  readonly scrub: boolean;
+  readonly alerts: boolean;
+  readonly backups: readonly string[];
+}
+
+/** @param inspect is called for a pool that exists. @throws OperatingError for an option that is not valid */
+export async function answersOf(
+  context: Context,
+  given: Given<typeof SETUP_OPTIONS>,
+  inspect: (pool: PoolDefinition) => Promise<Present>,
+): Promise<Answers> {
+  const settle = settler(context, context.output.interactive && given.yes === undefined);
+  const name = await settle(given.new, 'The name of the pool', 'nas', checked(checkPoolName));
+  const existing = await findDefinition(context.folders, name);
+  if (existing !== undefined) checkExisting(existing, given);
+  const has = existing && (await inspect(existing));
+  const disksOf = (words: readonly string[]): Promise<string[]> => checkDisks(context, name, words, given.code);
+  const question = 'Its disks: one empty directory on each, separated by spaces';
+  const disk = existing
+    ? []
+    : await (given.disk ? disksOf(given.disk) : settle(undefined, question, '', (text) => disksOf(text.match(/\S+/g) ?? [])));
+  const encrypt = !existing && (await settle(given.encrypt && 'yes', 'Encrypt it? That cannot be changed later', 'no', yesOrNo));
+  const mount = await settle(given.mount, 'Its mount point', existing?.lastMountpoint ?? `/srv/${name}`, (text) => resolve(text));
+  const unlessPresent = <T>(option: string | undefined, isPresent: boolean | undefined, ask: () => Promise<T>) =>
+    option === undefined && isPresent === true ? undefined : ask();
+  const snapshots = await unlessPresent(given.snapshots, has?.snapshots, () =>
+    settle(given.snapshots, 'The snapshots to keep, or "off"', DEFAULT_SNAPSHOTS, checked(unlessOff(parseKeep))),
+  );
+  const scrub = given.scrub ?? (has?.scrub === true ? undefined : DEFAULT_SCRUB);
+  if (scrub !== undefined) settingKey('scrub-interval').parse(scrub);
+  const alert = await alertAnswers(settle, given, has?.alerts !== true);
+  const backup = await unlessPresent(given.backup, Boolean(has?.backups.length), () =>
+    settle(given.backup, 'Back up daily to a directory, an ssh:// or s3:// address, or "none"', 'none', unlessOff(normaliseDestination)),
+  );
+  if (backup === undefined && given.backupKeyFile !== undefined) refuse('EINVAL', '--backup-key-file needs --backup');
+  const usual = given.yes && given.consolePasswordFile === undefined ? 'none' : DEFAULT_CONSOLE_LISTEN;
+  const console = await unlessPresent(given.console, existing?.console !== undefined, () =>
+    settle(given.console, 'The address of the web console, or "none"', usual, unlessOff(parseListen)),
+  );
+  return { ...given, name, existing, disk, encrypt: encrypt || undefined, mount, snapshots, scrub, ...alert, backup, console };
+}
