@@ -40,6 +40,7 @@ if wants test service long bench; then
   PATH=$PATH:/sbin ldconfig -p | grep -qF libfuse.so.2 || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)' fuse-libs fuse2
 fi
 if wants test long; then
+  /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null || need python3-aiosmtpd 'the mail server of the tests'
   command -v chromium >/dev/null 2>&1 || need 'chromium fonts-liberation' 'the browser in which the console is tested'
   PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 'makes the hosts of the cluster tests' iproute
   PATH=$PATH:/usr/sbin command -v nft >/dev/null 2>&1 || need nftables 'cuts a host off in the cluster tests'

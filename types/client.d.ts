@@ -614,6 +614,7 @@ export interface Operations {
         storeTimeoutMs?: number;
         compressionLevel?: number;
         dedup?: boolean;
+        scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
       };
     };
@@ -629,6 +630,7 @@ export interface Operations {
         storeTimeoutMs?: number;
         compressionLevel?: number;
         dedup?: boolean;
+        scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
       };
       /** The settings that take effect at the next mount. */
@@ -645,6 +647,7 @@ export interface Operations {
         storeTimeoutMs?: number;
         compressionLevel?: number;
         dedup?: boolean;
+        scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
       };
       warnings?: ReadonlyArray<string>;
@@ -884,6 +887,19 @@ export interface Operations {
       stays: boolean;
     };
   };
+  /** Set the name and the password of the console's operator; without them, remove both. */
+  'console-password': {
+    request: {
+      operator?: {
+        name: string;
+        password: string;
+      };
+    };
+    answer: {
+      /** It is null if only a link or a provider signs the operator in. */
+      name: string | null;
+    };
+  };
   /** Read the I/O counters of the mount and the disks. */
   'traffic': {
     request: Record<string, never>;
@@ -1052,6 +1068,121 @@ export interface Operations {
       has_gaps: boolean;
     };
   };
+  /** List the alert receivers; `alert-test` tests them, and in a cluster `alert-test-all`. */
+  'alert-list': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<{
+        id: number;
+        type: string;
+        /** The address, the path, or the part of the URL that is no secret. */
+        receiver: string;
+        format: string | null;
+        level: "info" | "warning" | "critical";
+        pending: number;
+        failures: number;
+        error: string | null;
+        delivered_at: number | null;
+        dropped: number;
+      }>;
+    };
+  };
+  /** Add an address or a webhook that receives alerts. */
+  'alert-add': {
+    request: {
+      /** Only the command line can add a program. */
+      type: "mail" | "webhook";
+      target: string;
+      format?: "json" | "ntfy" | "slack";
+      /** The lowest severity that is sent. The default is "warning". */
+      level?: "info" | "warning" | "critical";
+      /** The server that takes the mail. Without it, sendmail does. */
+      smtp?: {
+        host: string;
+        port: number;
+        /** `starttls` fails if the server does not offer it. */
+        security: "tls" | "starttls" | "none";
+        user?: string;
+        password?: string;
+        /** The default is the user if that is an address, and otherwise the recipient. */
+        from?: string;
+      };
+    };
+    answer: {
+      id: number;
+      type: string;
+      /** The address, the path, or the part of the URL that is no secret. */
+      receiver: string;
+      format: string | null;
+      level: "info" | "warning" | "critical";
+    };
+  };
+  /** Remove an alert receiver. */
+  'alert-remove': {
+    request: {
+      id: number;
+    };
+    answer: {
+      id: number;
+      type: string;
+      /** The address, the path, or the part of the URL that is no secret. */
+      receiver: string;
+      format: string | null;
+      level: "info" | "warning" | "critical";
+    };
+  };
+  /** Report what could still lose the pool's files. */
+  'doctor': {
+    request: Record<string, never>;
+    answer: {
+      points: ReadonlyArray<{
+        /** Such as "snapshots" or "backup:usb". Later versions may add points. */
+        id: string;
+        threat: "disk" | "deletion" | "ransomware" | "fire" | "key" | "silence";
+        /** A point that cannot be examined is open. */
+        state: "open" | "covered" | "dismissed";
+        /** What was found, in whole sentences. */
+        message: string;
+        /** The command that closes the point, or that leads to its cause. Words in capitals are placeholders. */
+        command: string | null;
+        /** What the console offers for it. */
+        action: "disks" | "scrub" | "scrub-schedule" | "snapshot-schedule" | "backup-add" | "backups" | "alert-add" | "alerts" | null;
+        /** In a cluster, the partition that it concerns. */
+        partition?: number;
+      }>;
+      /** The number of open points. */
+      open: number;
+    };
+  };
+  /** Dismiss an open point until its cause changes, or take that back; report all points. */
+  'doctor-dismiss': {
+    request: {
+      id: string;
+      /** The default is true. */
+      dismissed?: boolean;
+      /** In a cluster, the default is all partitions. */
+      partition?: number;
+    };
+    answer: {
+      points: ReadonlyArray<{
+        /** Such as "snapshots" or "backup:usb". Later versions may add points. */
+        id: string;
+        threat: "disk" | "deletion" | "ransomware" | "fire" | "key" | "silence";
+        /** A point that cannot be examined is open. */
+        state: "open" | "covered" | "dismissed";
+        /** What was found, in whole sentences. */
+        message: string;
+        /** The command that closes the point, or that leads to its cause. Words in capitals are placeholders. */
+        command: string | null;
+        /** What the console offers for it. */
+        action: "disks" | "scrub" | "scrub-schedule" | "snapshot-schedule" | "backup-add" | "backups" | "alert-add" | "alerts" | null;
+        /** In a cluster, the partition that it concerns. */
+        partition?: number;
+      }>;
+      /** The number of open points. */
+      open: number;
+    };
+  };
   /** Report the health and space of all partitions of a cluster. */
   'status-all': {
     request: Record<string, never>;
@@ -1200,6 +1331,17 @@ export interface Operations {
       target: string;
       format?: "json" | "ntfy" | "slack";
       level: "info" | "warning" | "critical";
+      /** The server that takes the mail. Without it, sendmail does. */
+      smtp?: {
+        host: string;
+        port: number;
+        /** `starttls` fails if the server does not offer it. */
+        security: "tls" | "starttls" | "none";
+        user?: string;
+        password?: string;
+        /** The default is the user if that is an address, and otherwise the recipient. */
+        from?: string;
+      };
     };
     answer: {
       id: number;
@@ -1550,6 +1692,18 @@ export interface Operations {
       enabled: boolean;
     };
     answer: Record<string, never>;
+  };
+  /** Change the setting `scrub-interval` if `days` is given, and report it. */
+  'scrub-schedule': {
+    request: {
+      /** 0 turns the schedule off. */
+      days?: number;
+    };
+    answer: {
+      days: number;
+      /** When the next scrub is due, in seconds since 1970. */
+      next_at: number | null;
+    };
   };
   /** List the findings of the last check, from the position `from`. */
   'findings': {

@@ -1,0 +1,105 @@
+/** Starts from a pool that is prepared for everything, takes away one piece of evidence at a time, and expects exactly its point to open. */
+import t from 'tap';
+import { examine, type Evidence } from '../../../src/admin/doctor/examine.js';
+
+const [DAY, NOW] = [86_400, 2e9];
+const schedule = { hourly: 24, daily: 30, weekly: 0, monthly: 0, yearly: 0 };
+const backup = {
+  ...{ name: 'far', target: 'ssh://vault/tank/nas', path: '/', every_seconds: DAY, created_at: 0 },
+  ...{ last_good: { at: NOW - 60 }, last_failure: null, overdue: false, damage: null, risks: [] },
+};
+const survival = { known: true, on_one_device: false, zones_may_fail: null };
+const status = {
+  pool: 'nas',
+  state: 'mounted',
+  problems: [],
+  disks: [],
+  disks_may_fail: 2,
+  survival,
+  snapshots: { schedule },
+  backups: [backup],
+};
+const receiver = { id: 1, receiver: 'root', level: 'warning', error: null, delivered_at: NOW - DAY };
+const evidence = {
+  ...{ now: NOW, scrubs: [{ outcome: 'done', finishedAt: NOW - DAY }], scrubIntervalSeconds: 30 * DAY },
+  ...{ scheduled: [NOW - 20 * DAY, NOW - 60], receivers: [receiver], backupKeys: new Map() },
+};
+
+const findings = (ofStatus: object, rest: object = {}) =>
+  examine({ ...evidence, status: { ...status, ...ofStatus }, ...rest } as unknown as Evidence);
+const open = (ofStatus: object, rest?: object): string =>
+  findings(ofStatus, rest)
+    .flatMap(({ id, state }) => (state === 'open' && id !== 'intruder' ? id : []))
+    .join(' ');
+const withBackup = (change: object): object => ({ backups: [{ ...backup, ...change }] });
+
+t.test('only what the operator must judge is open', async (t) => {
+  t.match(
+    findings({}).filter(({ state }) => state === 'open'),
+    { length: 1, 0: { id: 'intruder' } },
+  );
+  t.equal(open({}, { poolKeys: 'a', backupKeys: new Map([['far', 'b']]) }), 'pool-key backup-key:far');
+});
+
+t.test('disks', async (t) => {
+  for (const change of [
+    { disks_may_fail: 0 },
+    { survival: { ...survival, known: false } },
+    { survival: { ...survival, on_one_device: true } },
+    { problems: [{ code: 'disk-offline', message: '' }] },
+  ])
+    t.equal(open(change), 'redundancy');
+  t.equal(open({ disks: [{ hardware: { smart: 'failing' } }] }), 'smart');
+  for (const scrubs of [[], [{ outcome: 'failed', finishedAt: NOW }], [{ outcome: 'done', finishedAt: NOW - 41 * DAY }]])
+    t.equal(open({}, { scrubs }), 'scrub');
+  t.equal(open({}, { scrubIntervalSeconds: 0 }), 'scrub');
+});
+
+t.test('snapshots', async (t) => {
+  t.equal(open({ snapshots: { schedule: null } }), 'snapshots history');
+  t.equal(open({}, { scheduled: [] }), 'snapshots history');
+  t.equal(open({}, { scheduled: [NOW - 3 * 3600] }), 'snapshots');
+  t.equal(open({}, { scheduleFailure: 'the pool is full' }), 'snapshots');
+  t.equal(open({ snapshots: { schedule: { ...schedule, daily: 7 } } }), 'history');
+  t.equal(open({ snapshots: { schedule: { ...schedule, daily: 0, yearly: 1 } } }), 'history');
+  t.equal(open({ snapshots: { schedule: { ...schedule, hourly: 0, daily: 0, monthly: 12 } } }), 'snapshots');
+});
+
+t.test('backups', async (t) => {
+  for (const change of [{ backups: [] }, { backups: null }, withBackup({ path: '/photos' })]) t.equal(open(change), 'backup');
+  for (const change of [
+    { last_good: null },
+    { overdue: true },
+    { every_seconds: null },
+    { last_failure: { message: 'no route' } },
+    { risks: [{ certain: true, message: 'A rule expires it.' }] },
+    { damage: { newest: true, files: 1, points: ['1'], unrepaired_objects: 0 } },
+  ])
+    t.equal(open(withBackup(change)), 'backup:far');
+  for (const target of ['/mnt/usb', 'ssh://localhost/tank/nas', 's3://b/p?endpoint=http://127.0.0.1:9000'])
+    t.equal(open(withBackup({ target })), 'off-site', target);
+  t.equal(open(withBackup({ target: 's3://b/p?endpoint=https://s3.example.com' })), '');
+  t.equal(
+    open({
+      backups: [
+        { ...backup, path: '/a' },
+        { ...backup, name: 'usb', target: '/mnt/usb' },
+      ],
+    }),
+    'off-site',
+  );
+});
+
+t.test('alerts', async (t) => {
+  for (const change of [{ delivered_at: null }, { error: 'refused' }, { level: 'critical' }])
+    t.equal(open({}, { receivers: [{ ...receiver, ...change }] }), 'alerts');
+  for (const receivers of [[], 'the file is damaged']) t.equal(open({}, { receivers }), 'alerts');
+  t.equal(open({ state: 'unmounted' }), 'running');
+});
+
+t.test('a new trouble has another cause than a dismissed one', async (t) => {
+  const cause = (change: object): unknown => findings(withBackup(change)).find(({ id }) => id === 'backup:far')?.cause;
+  const failure = { last_failure: { message: 'no route' } };
+  const causes = [{ every_seconds: null }, { every_seconds: null, ...failure }, { ...failure, last_good: { at: NOW } }].map(cause);
+  t.equal(new Set(causes).size, 3);
+});

@@ -1,0 +1,32 @@
+/** Tests when the schedule starts a scrub. */
+import t from 'tap';
+import type { JobRun } from '../../../src/durability/jobs/progress.js';
+import { nextScrub, scrubSchedule } from '../../../src/pool/jobs/scrub-schedule.js';
+
+const DAY = 86_400;
+const run = (outcome: JobRun['outcome'], from: number, to: number, result: unknown = {}): JobRun => {
+  return { outcome, startedAt: from * DAY, finishedAt: to * DAY, doneBytes: 0, doneItems: 0, message: null, result };
+};
+const nextDay = (...runs: JobRun[]): number => nextScrub(runs, 30 * DAY, 100 * DAY) / DAY;
+
+t.test('the interval counts from the start of the last scrub that read everything', async (t) => {
+  t.equal(nextDay(), 100);
+  t.equal(nextDay(run('done', 90, 92)), 120);
+  t.equal(nextDay(run('failed', 90, 92)), 120, 'it has found damage');
+  t.equal(nextDay(run('failed', 99, 100, null), run('done', 60, 61)), 100.5, 'it has broken off');
+  t.equal(nextDay(run('cancelled', 99, 100), run('done', 80, 81)), 110);
+  t.equal(nextDay(run('done', 60, 100)), 100.5, 'it took longer than the interval');
+  t.equal(nextDay(run('done', 900, 901), run('done', 60, 61)), 100, 'the clock was wrong');
+});
+
+t.test('a step starts a scrub only if one is due, and leaves a paused one alone', async (t) => {
+  const starts = async (days: number, isActive: boolean, ...runs: JobRun[]): Promise<number> => {
+    let count = 0;
+    const jobs = { isActive: () => isActive, history: () => runs, start: async () => void count++ };
+    const clock = { now: () => ({ seconds: 100 * DAY, nanoseconds: 0 }) };
+    await scrubSchedule({ jobs, clock: clock as never, settings: () => ({ scrubIntervalMs: days * DAY * 1000 }) }).step(false);
+    return count;
+  };
+  const last = run('done', 90, 91);
+  t.same([await starts(7, false, last), await starts(30, false, last), await starts(0, false), await starts(7, true)], [1, 0, 0, 0]);
+});
