@@ -19,6 +19,8 @@ const OTHER_BYTES = 384 * MiB;
 const DEFAULT_SHARE = 1 / 32;
 /** The defaults stop at 32 streams with runs of four blobs. */
 const DEFAULT_BYTES_MAX = 1 * GiB;
+/** A busy S3 worker takes about half of this with its buffers, and the rest is left for the caches and the kernel. */
+const WORKER_BYTES = 192 * MiB;
 /** The caches hold whole blobs. */
 const STEP_BYTES = 8 * MiB;
 
@@ -58,6 +60,9 @@ export function allowedMemoryBytes(systemBytes: number, { OSTRAKA_MEMORY: given 
 function within(bytes: number, least: number, most = Infinity): number {
   return Math.max(least, Math.min(most, Math.floor(bytes / STEP_BYTES) * STEP_BYTES));
 }
+
+/** Returns the number of S3 workers for which there is room beside the daemon. */
+export const workersWithin = (memoryBytes: number): number => Math.max(1, Math.floor((memoryBytes - OTHER_BYTES) / WORKER_BYTES));
 
 export const HEAP_OPTION = '--max-old-space-size=';
 

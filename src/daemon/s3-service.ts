@@ -6,6 +6,8 @@ import { availableParallelism } from 'node:os';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { repeatEvery } from '../base/async/repeat-every.js';
 import type { OperatingError } from '../base/errors.js';
+import { plural } from '../base/plural.js';
+import { workersWithin } from '../config/memory.js';
 import { readDefinition } from '../config/pool-definition.js';
 import { formatListen, type S3Settings } from '../config/s3-settings.js';
 import type { RequestAudit } from '../frontend/s3/api/audit.js';
@@ -17,14 +19,15 @@ import type { PartitionFront } from '../node/partition/front.js';
 import { S3Runner, type S3RunnerOptions, type ServerSettings } from '../node/s3-runner.js';
 import type { KeptListeners } from '../process/kept-listeners.js';
 import { launchWorker } from '../process/launch-worker.js';
+import { ownMemoryBytes } from '../process/own-memory.js';
 
 const SHARED_SETTINGS_MS = 500;
 /** The daemon's own threads need about half of the processors. It can keep about this many workers busy. */
 const DEFAULT_WORKERS_MAX = 8;
 
-/** @param daemons the number of daemons that share the processors */
-export function defaultWorkers(daemons = 1, processors = availableParallelism()): number {
-  return Math.min(Math.ceil(processors / daemons / 2), DEFAULT_WORKERS_MAX);
+/** @param daemons the number of daemons that share the processors and the memory */
+export function defaultWorkers(daemons = 1, processors = availableParallelism(), memoryBytes = ownMemoryBytes()): number {
+  return Math.min(Math.ceil(processors / daemons / 2), workersWithin(memoryBytes / daemons), DEFAULT_WORKERS_MAX);
 }
 
 function workersFor({ workers, websites }: ServerSettings): number {
@@ -96,6 +99,9 @@ export class S3Service extends S3Runner {
         auditLog?.record(request);
       },
     };
+    const fitting = workersWithin(ownMemoryBytes());
+    if ((settings.workers ?? 0) > fitting)
+      log('warn', `the daemon's memory is enough for ${plural(fitting, 'S3 worker')}; with more, the kernel may kill it under load`);
     const processes = {
       workers: workersFor(settings),
       launch: (descriptors: readonly number[]) => launchWorker('s3', definition.name, descriptors),

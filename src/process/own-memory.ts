@@ -5,9 +5,11 @@ import type { CachePlan } from '../config/settings.js';
 
 const systemBytes = await systemMemoryBytes();
 
-export const ownHeapOption = (): string => heapOption(allowedMemoryBytes(systemBytes));
+export const ownMemoryBytes = (): number => allowedMemoryBytes(systemBytes);
 
-export const ownCaches = (): CachePlan => planCaches(allowedMemoryBytes(systemBytes), getHeapStatistics().heap_size_limit);
+export const ownHeapOption = (): string => heapOption(ownMemoryBytes());
+
+export const ownCaches = (): CachePlan => planCaches(ownMemoryBytes(), getHeapStatistics().heap_size_limit);
 
 /** The command for a restart comes from a process in another cgroup, and the limit of this one may have changed since its start. */
 export async function withOwnHeap(command: readonly string[]): Promise<string[]> {

@@ -143,6 +143,7 @@ export class VoterAudit {
     } finally {
       for (const link of damaged) link.keepsLog = false;
     }
+    for (const link of damaged) if (link.current === undefined) failures.set(link, 'the disk has gone offline');
     await this.#log.feedAndTrim();
     return failures;
   }

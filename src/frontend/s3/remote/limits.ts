@@ -33,5 +33,6 @@ export const PIECES_MAX = 64;
 export const DIRECT_OBJECT_BLOBS_MIN = 4;
 /** Such a response keeps this many pieces until its end. */
 export const DIRECT_PIECES_AHEAD = 2;
-/** All workers together have this many of them. Further responses use the cache. */
+/** All workers together have as many of them as `upload-memory` would hold, within these bounds. Further responses use the cache. */
+export const DIRECT_PIECES_MIN = 4;
 export const DIRECT_PIECES_MAX = 12;

@@ -11,6 +11,7 @@ import {
   DIRECT_OBJECT_BLOBS_MIN,
   DIRECT_PIECES_AHEAD,
   DIRECT_PIECES_MAX,
+  DIRECT_PIECES_MIN,
   PIECE_BYTES,
   PIECES_AHEAD,
   PIECES_MAX,
@@ -48,6 +49,7 @@ export class Link {
   readonly smallBytesMax: number;
   readonly #pieces: BufferPool;
   readonly #piecesTaken: Counts;
+  readonly #directPiecesMax: number;
   readonly #directPieces: BufferPool;
   readonly #directPiecesTaken: Counts;
   readonly #memory: SlabAllocator;
@@ -61,7 +63,8 @@ export class Link {
     this.small = new BufferPool(this.smallBytesMax, { keepMax: SMALL_BUFFERS_KEPT, resting, memory });
     this.#pieces = new BufferPool(PIECE_BYTES, { keepMax: PIECES_MAX / 4, resting, memory });
     this.#piecesTaken = counts('pieces');
-    this.#directPieces = new BufferPool(blobBytesMax, { keepMax: DIRECT_PIECES_MAX, resting, memory });
+    this.#directPiecesMax = Math.min(DIRECT_PIECES_MAX, Math.max(DIRECT_PIECES_MIN, Math.floor(uploadMemoryBytes / blobBytesMax)));
+    this.#directPieces = new BufferPool(blobBytesMax, { keepMax: this.#directPiecesMax, resting, memory });
     this.#directPiecesTaken = counts('directPieces');
   }
 
@@ -78,7 +81,7 @@ export class Link {
     const [pool, taken] = [this.#directPieces, this.#directPiecesTaken];
     const count = Math.min(Math.ceil(rangeBytes / pool.bytes), DIRECT_PIECES_AHEAD);
     const isLarge = rangeBytes >= pool.bytes / 2 && objectBytes >= DIRECT_OBJECT_BLOBS_MIN * pool.bytes;
-    if (!isLarge || taken.get('') + count > DIRECT_PIECES_MAX) return this.#cachedPieces;
+    if (!isLarge || taken.get('') + count > this.#directPiecesMax) return this.#cachedPieces;
     taken.add('', count);
     return {
       isDirect: true,
