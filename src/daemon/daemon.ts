@@ -16,7 +16,6 @@ import { ControlAudit } from '../admin/api/control-audit.js';
 import type { Service } from '../admin/api/host.js';
 import type { Call } from '../admin/api/operation.js';
 import { Tasks } from '../admin/api/paged-task.js';
-import { openWhenFree } from '../admin/client/pool-status.js';
 import { checkNewDisk } from '../admin/disks/new-disk.js';
 import { operations } from '../admin/operations.js';
 import { ControlServer } from '../admin/socket/control-server.js';
@@ -27,8 +26,6 @@ import { systemClock, type Cancel } from '../base/async/clock.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
 import { ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../config/folders.js';
-import { followMembership } from '../config/pool-definition.js';
-import { newPoolSettings } from '../config/settings.js';
 import type { Mount } from '../frontend/api/mount.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
 import { checkNoLeadingSlashes } from '../frontend/s3/protocol/leading-slashes.js';
@@ -41,15 +38,13 @@ import { templatesOf } from '../node/growth/template.js';
 import { nativeEnvironment } from '../pool/environment.js';
 import { pathsOf } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
-import type { PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
 import { SERVE, SERVED_BACKUP } from '../process/launch.js';
 import { loopDelay, measureLoop } from '../process/loop-delay.js';
-import { ownCaches } from '../process/own-memory.js';
-import { keepGhosts, removeMountState, type RecoveredState } from '../process/takeover.js';
+import { keepGhosts, removeMountState } from '../process/takeover.js';
 import { Monitoring } from './monitoring.js';
-import { MountSession, warnUnlessWritten } from './mount-session.js';
-import { openLocalPool } from './open-local-pool.js';
+import { MountSession } from './mount-session.js';
+import { openDaemonPool } from './open-local-pool.js';
 import type { DaemonOptions, HandedOver } from './options.js';
 import { S3Service } from './s3-service.js';
 import { createSchedules, type Schedules } from './schedules.js';
@@ -103,39 +98,24 @@ export class Daemon {
   }
 
   async #open(): Promise<void> {
-    const { folders, definition, mountpoint, mountOptions, log, progress, keys, workingFailed } = this.#options;
+    const { folders, definition, mountpoint, mountOptions, log, keys, workingFailed } = this.#options;
     const { readOnly } = mountOptions;
     const paths = poolPaths(folders, definition.name);
     await ensureFolder(folders.run, true);
-    const options: PoolOptions = {
-      environment: this.#options.environment ?? nativeEnvironment(folders, definition, log, { keys, workingFailed }),
-      definition,
-      readOnly,
-      salvage: mountOptions.salvage,
-      log,
-      progress,
+    const environment = this.#options.environment ?? nativeEnvironment(folders, definition, log, { keys, workingFailed });
+    const pool = await openDaemonPool(this.#options, this.#session, this.#lasting, {
+      environment,
       onInvalidate: (ino) => {
         if (this.#handedOver === undefined) this.#session.mount?.forget(ino);
       },
-      ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#session.openState(recovered) }),
-      membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
-    };
-    const open = (): Promise<Pool> =>
-      openLocalPool(
-        folders,
-        { ...options, firstSettings: newPoolSettings, caches: ownCaches() },
-        { takesOver: this.#session.takesOver, workingFailed },
-      );
-    const staysOpen = mountpoint !== undefined || this.#served;
-    // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
-    const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, staysOpen, open));
+    });
     this.#pool = pool;
     const { objects, rangeParts: parts } = pool.namespace;
     const store = this.#options.front?.wholeStore({ parts, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;
     objects.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = (this.#audit = new AuditLog({
       folder: paths.audit,
-      cipher: cipherFor('audit', options.environment),
+      cipher: cipherFor('audit', environment),
       clock: systemClock,
       log,
       sizeBytes: () => pool.settings.auditBytes,
@@ -148,22 +128,11 @@ export class Daemon {
     const control = (call: Call): Promise<unknown> => recorder.run(call, () => front?.control(call, () => local(call)) ?? local(call));
     const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
     const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
-    const schedules = (this.#schedules = createSchedules({ ...options.environment, pool, log }, audit, () => s3.settings, front));
+    const schedules = (this.#schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front));
     const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
-    const [{ operator }, isServer] = [monitoring.web, definition.server !== undefined];
-    const fixed = {
-      ...services,
-      status,
-      operator,
-      isServer,
-      pool,
-      store,
-      clock: systemClock,
-      log,
-      scopes: scopeNames(table),
-      checkNewDisk,
-    };
-    const service = withServer(this.#service(pool, s3, monitoring), { folders, definition, pool, operator });
+    const own = { status, operator: monitoring.web.operator, isServer: definition.server !== undefined };
+    const fixed = { ...services, ...own, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };
+    const service = withServer(this.#service(pool, s3, monitoring), { folders, definition, pool, operator: own.operator });
     const local = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
       if (this.#closing !== undefined && operation.whileStopping !== true)
         throw new OperatingError('ECONNRESET', 'the daemon is shutting down');

@@ -1,12 +1,19 @@
 /** Opens a daemon's pool, and handles the failures whose cause is this machine: its system disk, or files that belong to root. */
+import { openWhenFree } from '../admin/client/pool-status.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
 import type { Folders } from '../config/folders.js';
+import { followMembership } from '../config/pool-definition.js';
+import { newPoolSettings } from '../config/settings.js';
 import { fileSystemState } from '../monitoring/health/probe.js';
 import { openMemoryReplica, removeMemoryReplica } from '../pool/memory-replica.js';
 import { refuseFilesOfRoot } from '../pool/offline/pool-owner.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
+import { ownCaches } from '../process/own-memory.js';
+import type { RecoveredState } from '../process/takeover.js';
+import { warnUnlessWritten, type MountSession } from './mount-session.js';
+import type { DaemonOptions } from './options.js';
 
 /** SQLite does not always say why it cannot create its files. With less than this, the system disk is taken for the cause. */
 const FREE_BYTES_MIN = 1 * MiB;
@@ -24,7 +31,7 @@ interface Start {
 }
 
 /** Works like `openPool`. A pool that is opened read-only, or for a mount that is waiting, does without the system disk if it has to. */
-export async function openLocalPool(folders: Folders, options: PoolOptions, { takesOver, workingFailed }: Start): Promise<Pool> {
+async function openLocalPool(folders: Folders, options: PoolOptions, { takesOver, workingFailed }: Start): Promise<Pool> {
   const { definition, environment, log } = options;
   if (definition.cluster !== undefined) return openPool(options);
   try {
@@ -45,4 +52,23 @@ export async function openLocalPool(folders: Folders, options: PoolOptions, { ta
       environment: { ...environment, openWorkingReplica: () => openMemoryReplica(folders, options, workingFailed) },
     });
   }
+}
+
+/** @param staysOpen the pool is mounted or served */
+export function openDaemonPool(
+  { folders, definition, mountpoint, mountOptions, log, progress, workingFailed }: DaemonOptions,
+  session: MountSession,
+  staysOpen: boolean,
+  given: Pick<PoolOptions, 'environment' | 'onInvalidate'>,
+): Promise<Pool> {
+  const options: PoolOptions = {
+    ...{ ...given, definition, log, progress, readOnly: mountOptions.readOnly, salvage: mountOptions.salvage },
+    ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => session.openState(recovered) }),
+    membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
+    firstSettings: newPoolSettings,
+    caches: ownCaches(),
+  };
+  const open = (): Promise<Pool> => openLocalPool(folders, options, { takesOver: session.takesOver, workingFailed });
+  // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
+  return session.takesOver || definition.cluster !== undefined ? open() : openWhenFree(folders, definition, staysOpen, open);
 }

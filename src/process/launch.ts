@@ -52,6 +52,8 @@ const DAEMON_ENVIRONMENT = {
   MALLOC_TRIM_THRESHOLD_: String(16 * MiB),
 };
 
+const STANDARD_OUTPUT = 1;
+
 /** The verb whose daemon has no mount, but outlives the command as the daemon of a mount does. */
 export const SERVE = 'serve';
 /** The work of a daemon that has opened a closed pool for another machine's backup. It gives way to a mount or a server. */
@@ -195,7 +197,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   await ensureFolder(folders.state, false).catch(unlessDiskRefuses);
   const logPath = logsToFile ? poolPaths(folders, pool).log : undefined;
   const log = logPath === undefined ? undefined : await openLog(logPath, options.progress);
-  const output = log?.fd ?? (logsToFile ? 'ignore' : options.logsToOutput === true ? process.stdout.fd : 'inherit');
+  const output = log?.fd ?? (logsToFile ? 'ignore' : options.logsToOutput === true ? STANDARD_OUTPUT : 'inherit');
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
   // privilege, and is skipped without it.
   nativeIo().setIoFlusher();

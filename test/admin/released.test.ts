@@ -10,7 +10,7 @@ import { packageRoot } from '../../src/base/package-root.js';
 const lines = (await readFile(join(packageRoot, 'test/golden/requests-0.2.0.txt'), 'utf8')).trim().split('\n');
 
 /** The console has gained a page for these. */
-const NOW_IN_CONSOLE = ['quota-set', 'quota-clear', 'quota-list'];
+const NOW_IN_CONSOLE = ['quota-set', 'quota-clear', 'quota-list', 'alert-test'];
 
 t.test('each released request is accepted with the same fields, and by the console as before', async (t) => {
   t.ok(lines.length > 80, `${lines.length} requests`);

@@ -100,6 +100,6 @@ t.test('other commands and options refuse --endpoint, and nothing here has chang
 
 t.test('the help has one line for each verb', async (t) => {
   const help = (await buildProgram({ folders: foldersOf(place.env, 0), output: new Output() })).helpInformation();
-  t.match(help, /\nCommon commands:\n {2}init /);
+  t.match(help, /\nCommon commands:\n {2}setup /);
   t.notMatch(help, /\n {3}/);
 });

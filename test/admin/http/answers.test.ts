@@ -6,6 +6,7 @@ import { wholeClusterOperations } from '../../../src/admin/service/whole-cluster
 import { must } from '../../../src/base/assert.js';
 import { operations } from '../../../src/admin/operations.js';
 import { lacking } from '../../support/place.js';
+import { startWebhook } from '../../monitoring/alerts/rig.js';
 import { until } from '../../support/pool.js';
 import { ApiRig, EVERYTHING } from './rig.js';
 import { changeDisks, tour, type Call } from './tour.js';
@@ -29,6 +30,18 @@ function checking(t: Test): Call {
 
 t.test('the answers are as the table declares them', async (t) => {
   await tour(checking(t));
+});
+
+t.test('the answers about what protects the pool are as the table declares them', async (t) => {
+  const call = checking(t);
+  const { id } = await call('alert-add', { type: 'webhook', target: (await startWebhook(t)).url });
+  await call('alert-list', {});
+  await call('doctor', {});
+  await call('doctor-dismiss', { id: 'scrub' });
+  await call('alert-remove', { id });
+  await call('scrub-schedule', { days: 0 });
+  await call('console-password', {});
+  await t.rejects(call('alert-add', { type: 'command' as 'mail', target: '/bin/true' }), 'no request adds a program');
 });
 
 t.test('dedup refuses invalid and internal options', async (t) => {
@@ -76,7 +89,7 @@ t.test('few operations were left out', async (t) => {
     'encryption-change',
   ];
   const testedElsewhere = ['console', 'restart', 'stop', 'snapshot-more', 'backup-more', 'backup-promote', 'backup-forget'];
-  const onlyOnSocket = ['send', 'receive', 'backup-serve', 'stream-exchange'];
+  const onlyOnSocket = ['send', 'receive', 'backup-serve', 'stream-exchange', 'server-start', 'server-store'];
   t.same(
     new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))),
     new Set([...needMore, ...testedElsewhere, ...onlyOnSocket]),

@@ -76,6 +76,7 @@ t.test('* does not reach what names a path or a command, or controls access to t
   const refused = [
     ...['s3', 'clock-trust', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-preview', 'disk-replace', 'lost-put-back'],
     ...['encryption-slots', 'encryption-change', 'token-create', 'token-delete', 'website', 'alert-add-all', 'alert-remove-all'],
+    ...['alert-add', 'alert-remove', 'console-password', 'server-start', 'server-store'],
     ...['sso-add', 'sso-edit', 'sso-set', 'target-add', 'migrate-buckets', 'migrate-start'],
     ...[
       'backup-header',
@@ -117,6 +118,7 @@ t.test('a read-only token changes nothing, and reads no file or key', async (t) 
       { kind: 'scrub', action: 'cancel' },
     ],
     'snapshot-schedule': [{}, { counts: {} }],
+    'scrub-schedule': [{}, { days: 0 }],
     'lifecycle-run': [{ bucket: 'a', dryRun: {} }, { bucket: 'a' }],
     'lifecycle-step': [
       { bucket: 'a', next, dryRun: {} },
