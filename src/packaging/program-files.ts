@@ -20,10 +20,10 @@ const BUNDLED = ['preact', 'uplot'];
 /** native/setup.sh has built and tested it. */
 const SQLITE_MODULE = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
 
-/** The files of an npm package that Node or gRPC may load, and the folders that it never does. */
+/** The files of an npm package that Node or gRPC may load, and the folders that it never does. `dist-es` is for bundlers. */
 const LOADED = /\.(js|cjs|mjs|json|proto)$/;
 const NOT_LOADED =
-  /(^|\/)(node_modules|tests?|docs|examples?|benchmarks?|coverage|\.[^/]+)(\/|$)|^(bin\.js|eslint\.config\.js|tsconfig\.json)$/;
+  /(^|\/)(node_modules|tests?|docs|examples?|benchmarks?|coverage|dist-es|\.[^/]+)(\/|$)|^(bin\.js|eslint\.config\.js|tsconfig\.json)$/;
 
 export interface Manifest {
   readonly name: string;
