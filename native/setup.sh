@@ -5,7 +5,8 @@
 # Usage: setup.sh [GROUP..]
 # Each group adds the programs for one purpose:
 #   test      "npm test"
-#   long      all long tests; single ones need service, backup, clients, servers, shells, postgres, samba, rotating or programs
+#   long      all long tests; single ones need service, container, backup, clients, servers, shells, postgres, samba, nfs, rotating
+#             or programs
 #   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's demo
 #   package   "npm run package"
 set -eu
@@ -45,11 +46,20 @@ if wants test long; then
   PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 'makes the hosts of the cluster tests' iproute
   PATH=$PATH:/usr/sbin command -v nft >/dev/null 2>&1 || need nftables 'cuts a host off in the cluster tests'
 fi
+if wants long service container; then
+  command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs Debian for the tests in containers'
+fi
+if wants long container; then
+  command -v podman >/dev/null 2>&1 || need podman 'builds and runs the image in the long tests'
+  command -v runc >/dev/null 2>&1 || need runc "starts Podman's containers; crun refuses hosts that mix both versions of cgroups"
+  [ -x /usr/lib/cni/bridge ] || need 'containernetworking-plugins iptables' "publishes the containers' ports"
+  command -v podman-compose >/dev/null 2>&1 || need podman-compose 'runs compose.yaml in the long tests'
+  command -v curl >/dev/null 2>&1 || need curl 'sends requests to those ports'
+fi
 if wants long service; then
-  command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs a Debian container for the systemd test'
   command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
 fi
-if wants long service package; then
+if wants long service container package; then
   command -v dpkg-shlibdeps >/dev/null 2>&1 || need dpkg-dev 'builds the Debian package' dpkg-dev dpkg
 fi
 if wants long shells; then
@@ -66,6 +76,9 @@ fi
 if wants long samba; then
   { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'shares a mount over SMB in the long tests'
   command -v smbclient >/dev/null 2>&1 || need smbclient 'accesses the SMB share in the long tests'
+fi
+if wants long nfs; then
+  command -v nfs-cp >/dev/null 2>&1 || need libnfs-utils 'accesses an NFS export in the long tests'
 fi
 if wants long programs; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'makes a disk slow for the long tests'
@@ -154,17 +167,18 @@ if wants test long cluster; then unpack etcd etcd etcd-server "holds a cluster's
 if wants long backup; then [ -x /usr/sbin/sshd ] || unpack sshd sshd openssh-server 'receives backups in the tests'; fi
 if wants test long; then unpack nats nats-server nats-server 'receives notifications in the tests'; fi
 
-# Ceph is unpacked with the libraries and Python modules that this machine lacks. See test/long/servers/servers.ts.
-unpack_ceph() {
-  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/ceph
-  [ ! -x "$prefix/usr/bin/radosgw" ] || return 0
-  command -v apt-get >/dev/null 2>&1 || { say 'Ceph comes only from Debian, so its test is skipped.'; return; }
-  say "unpacking Debian's Ceph into $prefix; the long tests copy from and to it"
+# These are unpacked with the libraries and Python modules that this machine lacks. See test/long/servers/servers.ts and
+# test/long/programs/nfs.test.ts.
+unpack_with_libraries() { # FOLDER PROGRAM PURPOSE PACKAGE..
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
+  [ ! -x "$prefix/usr/bin/$2" ] || return 0
+  command -v apt-get >/dev/null 2>&1 || { say "$2 comes only from Debian, so its test is skipped."; return; }
+  say "unpacking Debian's $4 into $prefix; $3"
+  shift 3
   rm -rf "$prefix" "$prefix.new"
   mkdir -p "$prefix.new"
   # shellcheck disable=SC2046 # the names must be split into words
   download() { apt-get download -q "$@" $(apt-get install -s --no-install-recommends "$@" | awk '/^Inst (lib|python3-)/ { print $2 }'); }
-  set -- radosgw ceph-mon ceph-osd ceph-base ceph-common
   (
     cd "$prefix.new"
     download "$@" || { apt-get update -q && download "$@"; } || exit
@@ -172,7 +186,10 @@ unpack_ceph() {
   ) >&2 || fail 'the packages could not be fetched. Run "apt-get update" as root, then start again.'
   mv "$prefix.new" "$prefix"
 }
-if wants long servers; then unpack_ceph; fi
+if wants long servers; then
+  unpack_with_libraries ceph radosgw 'the long tests copy from and to Ceph' radosgw ceph-mon ceph-osd ceph-base ceph-common
+fi
+if wants long nfs; then unpack_with_libraries ganesha ganesha.nfsd 'it exports a mount in the long tests' nfs-ganesha nfs-ganesha-vfs; fi
 
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   say 'installing npm packages (npm ci)'

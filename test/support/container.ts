@@ -64,18 +64,22 @@ async function codename(): Promise<string> {
   return (field('ID') === 'debian' ? field('VERSION_CODENAME') : undefined) ?? 'bookworm';
 }
 
-/** Returns the path of the Debian tree, and builds the tree if it is not cached. */
-async function debianTree(): Promise<string> {
+/**
+ * Returns the path of a Debian tree, and builds the tree if it is not cached.
+ * @param bare leaves out systemd and the program's libraries
+ */
+export async function debianTree(bare = false): Promise<string> {
   const { OSTRAKA_TEST_CACHE: own, XDG_CACHE_HOME: xdg } = process.env;
   const cache = own ?? (xdg !== undefined && isAbsolute(xdg) ? xdg : '/var/cache');
   const release = await codename();
-  const tree = join(cache, 'ostraka-test', `${release}-${TREE_VERSION}`);
+  const tree = join(cache, 'ostraka-test', `${release}-${bare ? 'bare' : TREE_VERSION}`);
   if (await isFile(tree)) return tree;
   await mkdir(join(cache, 'ostraka-test'), { recursive: true });
   const partial = `${tree}.${process.pid}.partial`;
   try {
     const mirror = process.env.OSTRAKA_TEST_MIRROR ?? 'http://deb.debian.org/debian';
-    await run('debootstrap', ['--variant=minbase', `--include=${PACKAGES.join(',')}`, release, partial, mirror], { limitMs: 900_000 });
+    const include = bare ? [] : [`--include=${PACKAGES.join(',')}`];
+    await run('debootstrap', ['--variant=minbase', ...include, release, partial, mirror], { limitMs: 900_000 });
     await rm(join(partial, 'var/cache/apt/archives'), { recursive: true, force: true });
     await rename(partial, tree);
   } finally {

@@ -49,6 +49,8 @@ const NEEDS = {
   postgres: /\bpostgresql\b/,
   rotating: /'--rotating'/,
   samba: /\bsmbclient\b/,
+  nfs: /\bganesha\b/,
+  container: /^test\/long\/container\//,
   programs: /\b(bindfs|borg|s3fs|vim)\b/,
 };
 
@@ -80,7 +82,7 @@ export async function allRuns(): Promise<TestRun[]> {
     if (hasLongCases && name === undefined) throw new Error(`${path} imports tier.ts, which only test files may do.`);
     if (name === undefined) continue;
     const isLong = name.startsWith('long/');
-    const alone = /\/container\.js';$/m.test(text);
+    const alone = /\/container\.js';$/m.test(text) || NEEDS.container.test(path);
     if (!isLong) {
       const essential = ESSENTIAL.has(name) || architecture.includes(path) || text.includes('golden');
       runs.push({ name, long: false, seconds: durations.everyday[name] ?? DEFAULT_SECONDS.everyday, alone, essential, needs: [] });

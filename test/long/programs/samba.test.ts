@@ -1,17 +1,22 @@
 /**
  * Exports the mount with a private smbd on an unprivileged loopback port, and uses it with smbclient. Samba stores streams and DOS
- * attributes in extended attributes, so those are tested too.
+ * attributes in extended attributes, so those are tested too. The server also has the shares of docs/guides/sharing.md.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { lstat, mkdir, readFile, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { Place, lacking } from '../../support/place.js';
-import { until, type Teardown } from '../../support/pool.js';
+import { adapted, codeBlocks } from '../../support/code-blocks.js';
+import { Place, lacking, shell } from '../../support/place.js';
+import { mainProgram, sleep, until, type Teardown } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { digests, randomFile, sha256, smallTree } from '../../support/tree.js';
+import { offersFullSync } from './apple-relay.js';
 
 const MiB = 1024 ** 2;
+const GUIDE = 'docs/guides/sharing.md';
+/** This user of every Debian system stands in for the guide's. */
+const USER = 'daemon';
 /** Settings with a folder of its own each. */
 const FOLDERS = ['private dir', 'lock directory', 'state directory', 'cache directory', 'pid directory', 'ncalrpc dir', 'binddns dir'];
 
@@ -41,11 +46,7 @@ function configuration(place: Place, port: number): string {
   [share]
     path = ${place.at('share')}
     read only = no
-    vfs objects = shadow_copy2 acl_xattr streams_xattr
-    shadow:mountpoint = ${place.root}
-    shadow:snapdir = .ostraka/snapshots
-    shadow:format = %Y-%m-%dT%H-%M-%SZ
-    shadow:sort = desc
+    vfs objects = acl_xattr streams_xattr
     store dos attributes = yes
     ea support = yes
     strict allocate = yes
@@ -57,8 +58,8 @@ function configuration(place: Place, port: number): string {
 class Share {
   private constructor(
     readonly place: Place,
-    private readonly port: number,
-    private readonly settings: string,
+    readonly port: number,
+    readonly settings: string,
   ) {}
 
   static async create(t: Teardown): Promise<Share> {
@@ -66,7 +67,9 @@ class Share {
     const share = new Share(place, await freePort(), place.beside('samba', 'smb.conf'));
     for (const name of FOLDERS) await mkdir(place.beside('samba', name.replace(' ', '-')), { recursive: true, mode: 0o755 });
     await mkdir(place.at('share'));
-    await writeFile(share.settings, configuration(place, share.port));
+    const [example = ''] = await codeBlocks(GUIDE, 'Samba', 'ini');
+    const guide = adapted(example, { '/srv/photos': place.root, '= ann': `= ${USER}`, '500G': '100M' });
+    await writeFile(share.settings, configuration(place, share.port) + guide);
     await run('sh', ['-c', 'printf "secret\\nsecret\\n" | smbpasswd -L -c "$1" -s -a root', 'sh', share.settings]);
     share.#start(t);
     let said = '';
@@ -97,6 +100,12 @@ class Share {
   client(...commands: readonly string[]): Promise<RunResult> {
     const args = ['-s', this.settings, '-p', String(this.port), '-U', 'root%secret', '//127.0.0.1/share', '-c', commands.join('; ')];
     return run('smbclient', args, { mayFail: true, cwd: this.place.scratch });
+  }
+
+  /** Runs commands of smbclient on a share of the guide, as its user. */
+  guideClient(name: string, commands: readonly string[], port = this.port): Promise<RunResult> {
+    const args = ['-s', this.settings, '-p', String(port), '-U', `${USER}%secret`, '-m', 'SMB2_10', `//127.0.0.1/${name}`];
+    return run('smbclient', [...args, '-c', commands.join('; ')], { mayFail: true, cwd: this.place.scratch });
   }
 
   at(...parts: readonly string[]): string {
@@ -189,20 +198,86 @@ t.test('a share on the mount', { skip }, async (t) => {
     t.match((await share.client('get moved1')).stdout, /NT_STATUS_OBJECT_NAME_NOT_FOUND/);
     t.match((await share.client('ls')).stdout, /\d+ blocks of size \d+\. \d+ blocks available/);
   });
+});
 
+t.test('the shares of the guide', { skip }, async (t) => {
+  const share = await Share.create(t);
+  const { place } = share;
   const { pool } = place;
-  if (pool === undefined) return;
-  await t.test('snapshots are the previous versions of a file', async (t) => {
-    await mkdir(share.at('letters'));
-    await writeFile(share.at('letters', 'one'), 'first draft');
-    await writeFile(share.at('letters', 'two'), 'deleted later');
+  await pool?.unmount();
+  await pool?.mount('-o', 'writethrough');
+  const [commands = ''] = await codeBlocks(GUIDE, 'Samba', 'sh');
+  const script = adapted(commands, {
+    '/srv/photos': place.root,
+    ' ann': ` ${USER}`,
+    smbpasswd: 'printf "secret\\nsecret\\n" | smbpasswd -L -c "$1" -s',
+    'ostraka snapshot schedule photos': pool === undefined ? ':' : `"$2" "$3" snapshot schedule ${pool.name}`,
+  });
+  await shell(script, [share.settings, process.execPath, mainProgram], { env: { ...(pool?.env ?? process.env), NODE_OPTIONS: '' } });
+  const family = (...commands: readonly string[]): Promise<RunResult> => share.guideClient('family', commands);
+  const local = (name: string): Promise<string> => readFile(place.beside(name), 'utf8');
+  const tokenOf = (name: string): string => name.replace(/(.*)-(.*)-(.*)T(.*)-(.*)-(.*)Z/, '@GMT-$1.$2.$3-$4.$5.$6');
+
+  await t.test('snapshots are the previous versions of a file', { skip: pool === undefined }, async (t) => {
+    if (pool === undefined) return;
+    const names = async (): Promise<string[]> => readdir(place.at('.ostraka', 'snapshots'));
+    await until('the schedule takes a snapshot', async () => (await names()).length > 0, 120_000);
+    const [scheduled = ''] = await names();
+    // A second snapshot in the same second would get a name that Samba cannot parse.
+    await sleep(1000);
+    await writeFile(place.beside('draft'), 'first draft');
+    went(t, await family('mkdir letters', 'put draft letters\\one', 'put draft letters\\two'));
     const { name } = (await pool.json(['snapshot', 'create', pool.name])) as { name: string };
     await pool.ostraka(['snapshot', 'create', pool.name, 'not-a-time']);
-    await writeFile(share.at('letters', 'one'), 'second');
-    await rm(share.at('letters', 'two'));
-    const token = name.replace(/(.*)-(.*)-(.*)T(.*)-(.*)-(.*)Z/, '@GMT-$1.$2.$3-$4.$5.$6');
-    t.same((await share.client('allinfo letters\\one')).stdout.match(/@GMT-.*/g), [token]);
-    went(t, await share.client(`get ${token}\\letters\\one one`, `get ${token}\\letters\\two two`));
-    t.same(await Promise.all(['one', 'two'].map((file) => readFile(place.beside(file), 'utf8'))), ['first draft', 'deleted later']);
+    await writeFile(place.beside('draft'), 'second');
+    went(t, await family('put draft letters\\one', 'del letters\\two'));
+
+    const token = tokenOf(name);
+    const listed: string[] = (await family('allinfo letters')).stdout.match(/@GMT-[\d.-]+/g) ?? [];
+    t.same([listed.includes(token), listed.includes(tokenOf(scheduled))], [true, true]);
+    t.ok(listed.length < (await names()).length, 'a snapshot with another name is not listed');
+    t.match((await family(`ls ${token}\\letters\\*`)).stdout, /\btwo\b/, 'the folder of that time has the deleted file');
+    went(t, await family(`get ${token}\\letters\\one one`, `get ${token}\\letters\\two two`, 'get letters\\one now'));
+    t.same(await Promise.all(['one', 'two', 'now'].map(local)), ['first draft', 'first draft', 'second']);
+    // Otherwise Windows could not restore a version without shadow:fixinodes.
+    const [old, present] = [
+      await stat(place.at('.ostraka/snapshots', name, 'family/letters/one')),
+      await stat(place.at('family/letters/one')),
+    ];
+    t.not(old.ino, present.ino, 'a version has its own inode number');
+  });
+
+  await t.test("a Mac's streams", async (t) => {
+    await writeFile(place.beside('draft'), 'text');
+    const info = Buffer.alloc(60);
+    info.write('AFP\0\0\0\x01\0');
+    info.write('TEXTttxt', 16);
+    await writeFile(place.beside('info'), info);
+    const [fork, other] = [await randomFile(place.beside('fork'), MiB + 1), await randomFile(place.beside('other'), pool ? 60_000 : 999)];
+    went(
+      t,
+      await family('put draft mac', 'put info mac:AFP_AfpInfo', 'put fork mac:AFP_Resource', 'put other mac:tags', 'rename mac moved'),
+    );
+    went(t, await family('get moved:AFP_AfpInfo info-back', 'get moved:AFP_Resource fork-back', 'get moved:tags other-back'));
+    t.match(await local('info-back'), 'TEXTttxt');
+    t.same([await sha256(place.beside('fork-back')), await sha256(place.beside('other-back'))], [fork, other]);
+    t.ok((await stat(place.at('family', '._moved'))).size > MiB, 'the resource fork is a file');
+  });
+
+  await t.test('Time Machine', async (t) => {
+    const offers = (name: string): Promise<boolean | undefined> =>
+      offersFullSync(share.port, (port) => share.guideClient(name, ['ls'], port));
+    t.same([await offers('macs'), await offers('family')], [true, false], 'only its share has the capability');
+    const spaceMiB = async (): Promise<number[]> => {
+      const [, all, size, free] = /(\d+) blocks of size (\d+)\. (\d+) blocks/.exec((await share.guideClient('macs', ['ls'])).stdout) ?? [];
+      return [all, free].map((blocks) => (Number(blocks) * Number(size)) / MiB);
+    };
+    t.same(await spaceMiB(), [100, 100], 'the disk has the size of the limit');
+    await writeFile(place.beside('Info.plist'), `<dict>\n<key>band-size</key>\n<integer>${8 * MiB}</integer>\n</dict>\n`);
+    const band = await randomFile(place.beside('band'), 8 * MiB);
+    const bundle = ['mkdir a.sparsebundle', 'cd a.sparsebundle', 'put Info.plist', 'mkdir bands', 'put band bands\\0', 'put band bands\\1'];
+    went(t, await share.guideClient('macs', bundle));
+    t.equal(await sha256(place.at('macs/a.sparsebundle/bands/1')), band);
+    t.same(await spaceMiB(), [100, 84], 'the bands count');
   });
 });
