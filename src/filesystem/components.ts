@@ -1,4 +1,5 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
+import { when, type Awaitable } from '../base/async/awaitable.js';
 import type { CoreParts } from '../namespace/inodes/core-parts.js';
 import { Supervisor } from '../base/tasks/supervisor.js';
 import { Activity } from '../namespace/api/activity.js';
@@ -109,12 +110,14 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
   const classes = new PoolClasses({ ...rewriting, changes: objects.changes, stopped });
   const loans = new PoolLoans({ ...rewriting, changes, classes, log, stopped, checkWritable, readOnly: options.readOnly });
+  const renames = new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock);
+  const beforeMove = (ino: number): Awaitable<void> => when(lockedFiles.checkMove(ino), () => files.commitInode(ino));
   return {
     objects,
     outbox,
     snapshots,
     mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, windows, checkWritable }),
-    paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
+    paths: new PoolPaths({ ...objects.contentOptions, changes, directories, renames, beforeMove, snapshots, checkWritable }),
     classes,
     dedup: new PoolDedup({ ...rewriting, windows }),
     loans,
@@ -144,7 +147,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     ownerQuotas: new OwnerQuotaKeeper({ ...common, stopped, transact: (body) => changes.first('owner-quotas', body) }),
     scheduler,
     ranges: new Ranges({ ...common, writeBack, committer, lockedFiles, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
-    renames: new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock),
+    renames,
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
     xattrs,
     takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),

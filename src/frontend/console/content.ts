@@ -35,13 +35,13 @@ function contentHeaders(name: string, inline: boolean): Record<string, string> {
 
 /** @param range the Range header @throws S3Error InvalidRange */
 export async function contentResponse(content: Content, range: string | undefined, inline: boolean): Promise<S3Response> {
-  const { name, size } = content;
+  const { name, size, isSequential = false } = content;
   try {
-    const part = range === undefined ? undefined : parseRange(range, size);
+    const part = range === undefined || isSequential ? undefined : parseRange(range, size);
     const { start, end } = part ?? { start: 0, end: size };
     const headers = {
       ...contentHeaders(name, inline),
-      'accept-ranges': 'bytes',
+      'accept-ranges': isSequential ? 'none' : 'bytes',
       'content-range': part && `bytes ${start}-${end - 1}/${size}`,
       'content-length': end - start,
     };

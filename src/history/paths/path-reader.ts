@@ -113,6 +113,7 @@ export class PathReader {
       const link = type === S_IFLNK ? await this.#state.get(symlinkKey(ino)) : undefined;
       const details = {
         size: type === S_IFDIR ? row.size : summaryOf('', row).size,
+        mode: row.mode,
         modified: row.mtime,
         protection: hasLock(row) ? protectionOf(row, this.options.metadataStore.clockWatch.trustedMs, false) : undefined,
         hasCustomerKey: hasCustomerKey(row),

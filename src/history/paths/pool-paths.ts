@@ -3,6 +3,7 @@
  * store's change feed. The lock guard, the quotas and `objects/mount-versions.ts` judge each of these transactions.
  */
 import { must } from '../../base/assert.js';
+import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { classOf } from '../../index/schema/class-rows.js';
@@ -24,6 +25,7 @@ import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-director
 import { directory, entry, fresh, target, type Directories } from '../../namespace/tree/directories.js';
 import { makeDirectory, newRow, publishFile } from '../../namespace/tree/entries.js';
 import { descend, checkWritablePath } from '../../namespace/tree/mirror-directories.js';
+import type { Renames } from '../../namespace/tree/rename.js';
 import { checkPath, PathReader, resolve, type PathReaderOptions } from './path-reader.js';
 
 /** The directories that one change may make. They must fit in one transaction, and in the mount's record of outdated names. */
@@ -36,6 +38,9 @@ export type PoolPathsOptions = DraftOptions &
     readonly clock: Pick<Clock, 'now' | 'yield'>;
     readonly changes: ObjectChanges;
     readonly directories: Directories;
+    readonly renames: Renames;
+    /** Refuses a locked file, and commits what the mount has written to it. */
+    readonly beforeMove: (ino: Ino) => Awaitable<void>;
     /** @throws OperatingError EROFS */
     readonly checkWritable: () => void;
   };
@@ -189,6 +194,26 @@ export class PoolPaths implements PathStore {
       if (found.entry !== undefined) refuse('ENOTDIR', 'a file has this name');
       const { parent, owner } = await this.#makeParents(change, found, now);
       await makeDirectory(change, { parent, name: lastOf(path) }, owner, now);
+    });
+  }
+
+  async rename(from: Path, ino: Ino, to: Path): Promise<void> {
+    const { changes, renames, metadataStore } = this.options;
+    await this.#beginChange(from);
+    await this.#beginChange(to);
+    const source = async (tree: TreeReader): Promise<{ parent: Ino; name: string }> => {
+      if ((await resolve(tree, from)).ino !== ino) refuse('ESTALE', 'another file has taken this name since it was listed');
+      return { parent: (await resolve(tree, from.slice(0, -1))).ino, name: lastOf(from) };
+    };
+    const before = await source(metadataStore);
+    await this.options.beforeMove(ino);
+    if (metadataStore.hasLocks) await renames.search(before);
+    await changes.run(async (change, now) => {
+      const { parents, entry: found } = await walkTo(change, to);
+      if (parents.length < to.length) refuse('ENOENT', 'the directory that should receive it does not exist');
+      if (found !== undefined) refuse('EEXIST', `a ${found.type === S_IFDIR ? 'directory' : 'file'} has this name`);
+      const place = { parent: lastOf(parents), name: lastOf(to) };
+      await renames.renameIn(change, await source(change), place, { noReplace: true, exchange: false }, now);
     });
   }
 

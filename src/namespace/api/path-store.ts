@@ -23,6 +23,7 @@ export interface PathEntry {
 export interface EntryDetails {
   /** For a directory, the number of its entries. */
   readonly size: number;
+  readonly mode: number;
   readonly modified: Time;
   /** Completes the sentence "The file …" if a lock protects it. */
   readonly protection: string | undefined;
@@ -71,6 +72,12 @@ export interface PathStore {
   put(path: Path, draft: Draft, overwrite: boolean): Promise<void>;
   /** Makes a directory and its missing parents. @throws OperatingError EEXIST, ENOTDIR, EDQUOT, EPERM */
   makeDirectory(path: Path): Promise<void>;
+  /**
+   * Gives a file or a directory another path, in a directory that exists. It never replaces anything.
+   * @param ino the inode that `from` must lead to
+   * @throws OperatingError ENOENT, ESTALE (another inode), EEXIST, EINVAL (into itself), EBUSY (nested buckets), EXDEV, EDQUOT, EPERM
+   */
+  rename(from: Path, ino: Ino, to: Path): Promise<void>;
   /**
    * Removes a file, or at most `limit` entries of a tree. The caller repeats the call until the result is `done`.
    * @param ino the inode that the path must lead to

@@ -56,18 +56,23 @@ export class Renames {
     checkName(to.name);
     if (flags.noReplace && flags.exchange) refuse('EINVAL', 'noreplace and exchange exclude each other');
     if (!this.#metadataStore.hasLocks) return this.#rename(from, to, flags);
-    const searched = when(this.#search(from), () => (flags.exchange ? this.#search(to) : undefined));
+    const searched = when(this.search(from), () => (flags.exchange ? this.search(to) : undefined));
     return when(searched, () => this.#rename(from, to, flags));
   }
 
   /** The lock guard searches a directory's tree for locked files. If that is done in advance, other changes need not wait for it. */
-  #search({ parent, name }: Side): Awaitable<unknown> {
+  search({ parent, name }: Side): Awaitable<unknown> {
     return when(this.#metadataStore.dirent(parent, name), (found) => (found?.type === S_IFDIR ? this.#linkedLocks.below(found.ino) : 0));
   }
 
   #rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
     const now = this.#clock.now();
-    return this.#metadataStore.change((change) =>
+    return this.#metadataStore.change((change) => this.renameIn(change, from, to, flags, now));
+  }
+
+  /** Works like `rename`, within the caller's transaction and for names that the caller has checked. */
+  renameIn(change: MetadataTransaction, from: Side, to: Side, flags: RenameFlags, now: Time): Awaitable<readonly Ino[]> {
+    return (
       when(this.#entries(change, from, to, flags), (entries) => {
         const { source, replaced, moved } = entries;
         // If both names belong to one file, POSIX requires that nothing happens.
@@ -82,7 +87,7 @@ export class Renames {
           const both = other === undefined ? [source] : [source, other];
           return both.filter(({ type }) => type === S_IFDIR).map(({ ino }) => ino);
         });
-      }),
+      })
     );
   }
 

@@ -51,6 +51,8 @@ export interface Content {
   /** The name under which the browser saves it, which also decides its type. */
   readonly name: string;
   readonly size: number;
+  /** The content can be read only as a whole, so the server ignores a range. */
+  readonly isSequential?: true;
   /** The server is done with a piece before it asks for the next. */
   read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined>;
   /** The server calls this once, with any outcome. */

@@ -29,8 +29,8 @@ export function textOf(bytes: string): string {
 }
 
 /** The path store checks the names. */
-export function pathOf(call: Call): Path {
-  const text = required(call, 'path');
+export function pathOf(call: Call, parameter = 'path'): Path {
+  const text = required(call, parameter);
   return text === '' ? [] : text.split('/').map((name) => bytesOf(name));
 }
 

@@ -8,6 +8,7 @@ import type { Snapshot, SnapshotStore } from '../../../namespace/api/snapshots.j
 import { parseVersionId } from '../../../namespace/api/version-ids.js';
 import { objectTags } from '../../s3/protocol/tags.js';
 import type { Answer, Call, Route } from '../api/route.js';
+import { Archives } from './archives.js';
 import { listDirectory, listWithDeleted } from './listing.js';
 import type { RemovalReport, TagsReport, UploadReport } from './messages.js';
 import { bytesOf, count, pathOf, required, shownPath, textOf } from './parameters.js';
@@ -18,7 +19,7 @@ const REMOVALS_MAX = 256;
 
 export interface FileRoutesOptions {
   readonly namespace: { readonly paths: PathStore; readonly objects: ObjectStore; readonly snapshots: SnapshotStore };
-  readonly clock: Pick<Clock, 'after'>;
+  readonly clock: Pick<Clock, 'after' | 'yield'>;
   readonly random: Random;
 }
 
@@ -26,10 +27,12 @@ export class FileRoutes {
   readonly routes: readonly Route[];
   readonly #namespace: FileRoutesOptions['namespace'];
   readonly #uploads: Uploads;
+  readonly #archives: Archives;
 
   constructor({ namespace, clock, random }: FileRoutesOptions) {
     this.#namespace = namespace;
     this.#uploads = new Uploads(namespace.paths, clock, random);
+    this.#archives = new Archives(namespace.paths, clock);
     const route = (method: Route['method'], name: string, run: Route['run']): Route => {
       return { method, path: `/api/files/${name}`, access: 'operator', ofPartition: true, run };
     };
@@ -40,11 +43,14 @@ export class FileRoutes {
       json('GET', 'tags', (call) => this.#tags(call)),
       { ...route('GET', 'content', (call) => this.#content(call)), content: true },
       { ...route('GET', 'version', (call) => this.#version(call)), content: true },
+      { ...route('GET', 'archive', (call) => this.#archive(call)), content: true },
+      json('GET', 'archive-check', (call) => this.#archives.check({ path: pathOf(call), snapshot: this.#snapshot(call) })),
       json('POST', 'upload', (call) => this.#beginUpload(call)),
       json('PUT', 'upload', (call) => this.#uploads.write(this.#upload(call), count(call, 'offset'), call.body())),
       json('DELETE', 'upload', (call) => this.#uploads.cancel(this.#upload(call))),
       json('POST', 'finish', (call) => this.#finishUpload(call)),
       json('POST', 'directory', (call) => this.#makeDirectory(call)),
+      json('POST', 'rename', (call) => this.#rename(call)),
       json('DELETE', 'entry', (call) => this.#remove(call)),
     ];
   }
@@ -78,6 +84,12 @@ export class FileRoutes {
     const reader = await this.#namespace.paths.open(path, this.#snapshot(call));
     const name = textOf(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
     return { content: { name, size: reader.size, read: (start, end) => reader.read(start, end), close: () => reader.close() } };
+  }
+
+  async #archive(call: Call): Promise<Answer> {
+    const path = pathOf(call);
+    call.audit('folder-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
+    return { content: await this.#archives.open({ path, snapshot: this.#snapshot(call) }) };
   }
 
   async #version(call: Call): Promise<Answer> {
@@ -120,6 +132,12 @@ export class FileRoutes {
     const path = pathOf(call);
     call.audit('file-mkdir', { path: shownPath(path) });
     return this.#namespace.paths.makeDirectory(path);
+  }
+
+  #rename(call: Call): Promise<void> {
+    const [path, to] = [pathOf(call), pathOf(call, 'to')];
+    call.audit('file-rename', { path: shownPath(path), to: shownPath(to) });
+    return this.#namespace.paths.rename(path, count(call, 'ino'), to);
   }
 
   #remove(call: Call): Promise<RemovalReport> {
