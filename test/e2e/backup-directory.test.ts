@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Sheet } from '../../src/cli/commands/backups/sheet.js';
+import type { Sheet } from '../../src/admin/backups/sheet.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { lacking } from '../support/place.js';
 import { mainProgram, TestPool } from '../support/pool.js';

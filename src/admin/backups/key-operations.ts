@@ -6,22 +6,25 @@ import { crashOnBug, refuse } from '../../base/errors.js';
 import { refuseSealed } from '../../backup/open-destination.js';
 import { operation } from '../api/operation.js';
 import { needWritable } from './fields.js';
-import { recoveryOf, recoverySchema } from './recovery.js';
+import { type Recovery, recoveryOf, recoverySchema } from './recovery.js';
+import { sheetLines, sheetOf } from './sheet.js';
 
 export const keyOperations = [
   operation({
     name: 'backup-sheet',
     summary: 'Return what a new machine must know to restore a backup',
-    access: 'token',
+    access: 'console',
     changes: false,
     request: { name: text },
-    answer: recoverySchema,
+    answer: v.object({ ...recoverySchema.entries, sheet: about('The recovery sheet, as the command prints it.', v.optional(text)) }),
     async run(host, { name }, { connection }) {
       const backup = await host.backups.definitions.get(name);
       const { target } = backup;
       const { key } = target;
       refuseSealed(target);
-      if (key?.master === undefined) return recoveryOf(host, backup);
+      const { pool } = await host.status();
+      const withSheet = (recovery: Recovery) => ({ ...recovery, sheet: sheetLines(pool, name, sheetOf(pool, recovery)).join('\n') });
+      if (key?.master === undefined) return withSheet(recoveryOf(host, backup));
       const { optionsOf, readCurrentSlot } = await import('./repository-access.js');
       // Another pool may have changed the key, so the pool's own copy serves only while the repository is away.
       const slot = await host.backups
@@ -31,7 +34,7 @@ export const keyOperations = [
           if (key.slot === undefined) throw thrown;
           return key.slot;
         });
-      return recoveryOf(host, backup, slot);
+      return withSheet(recoveryOf(host, backup, slot));
     },
   }),
   operation({

@@ -33,7 +33,7 @@ const definitionOperations = [
   operation({
     name: 'backup-remove',
     summary: 'Remove a backup and its snapshots, and leave its destination as it is',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { name: text, keepSnapshots: off },
     answer: v.object({ name: text, snapshots_left: about('Those that were kept, or cannot be deleted now.', texts) }),
@@ -46,7 +46,7 @@ const definitionOperations = [
   operation({
     name: 'backup-points',
     summary: "List the points in time at a backup's destination, oldest first",
-    access: 'token',
+    access: 'console',
     changes: false,
     request: { name: text, from: about('The number of points to skip.', v.optional(integer(0), 0)) },
     answer: v.object({ items: v.array(pointReportSchema), next: about('The `from` of the next page.', v.nullable(count)) }),
@@ -65,7 +65,7 @@ const transferOperations = [
   operation({
     name: 'backup-run',
     summary: 'Run a backup now',
-    access: 'token',
+    access: 'console',
     changes: true,
     request: { name: text, force: about("The other pool's directory loses its own changes, which a snapshot keeps.", off) },
     ...transfer,
@@ -76,7 +76,7 @@ const transferOperations = [
   operation({
     name: 'backup-check',
     summary: "Read a backup's copy, to prove that it restores",
-    access: 'token',
+    access: 'console',
     changes: true,
     request: {
       name: text,
@@ -109,7 +109,7 @@ const transferOperations = [
   operation({
     name: 'backup-more',
     summary: 'Fetch the progress or the outcome of a run, a check or a restore',
-    access: 'token',
+    access: 'console',
     changes: false,
     request: { incomplete: about('Returns an outcome that lacks some files, which is otherwise an error.', v.optional(flag)) },
     ...transfer,

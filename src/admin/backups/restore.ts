@@ -16,7 +16,7 @@ export const restoreOperations = [
   operation({
     name: 'backup-restore',
     summary: 'Restore a point in time into a new directory',
-    access: 'named',
+    access: 'console-or-named',
     extraScope: directoryScope,
     changes: true,
     request: {

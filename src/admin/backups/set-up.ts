@@ -4,22 +4,44 @@ import { about, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { backupReportSchema } from '../../backup/backup-report.js';
-import { keepSchema } from '../../backup/definitions.js';
+import { type DestinationAccess, keepSchema } from '../../backup/definitions.js';
 import { normaliseDestination, destinationsOverlap } from '../../backup/open-destination.js';
 import { formatKeep, parseKeep } from '../../backup/retention.js';
 import { isSshAddress } from '../../backup/ssh/address.js';
-import { repositoryHeaderSchema } from '../../backup/repository/api.js';
+import { type RepositoryHeader, repositoryHeaderSchema } from '../../backup/repository/api.js';
+import type { Work } from '../../backup/site.js';
+import type { Host } from '../api/host.js';
 import { always, operation } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
 import { reachDirectory } from './directory-place.js';
+import type { DerivedKey } from './key-thread.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
+
+/** Returns undefined if the place is empty, or is a directory that does not exist yet. */
+async function headerAt(host: Host, access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
+  const isDirectory = isDirectoryAddress(access.address);
+  if (isDirectory) await reachDirectory(host, access.address, work.signal);
+  return host.backups.repositoryHeader(access, work).catch((thrown: unknown) => {
+    if (!isDirectory || !isErrno(thrown, 'ENXIO')) throw thrown;
+    return undefined;
+  });
+}
+
+/** Returns what the command would send in `key` and `header`. */
+function keyFrom(host: Host, access: DestinationAccess, secret: string | null, connection: AbortSignal): Promise<DerivedKey> {
+  if (isSshAddress(access.address)) refuse('EINVAL', 'only a repository has keys');
+  return host.backups.perform(connection, async (work) => {
+    const { deriveKey } = await import('./derive-key.js');
+    return deriveKey({ header: await headerAt(host, access, work), secret }, work.signal);
+  });
+}
 
 export const setUpOperations = [
   operation({
     name: 'backup-header',
     summary: "Read the header of a repository, from which the command derives the repository's key",
-    access: 'named',
+    access: 'console-or-named',
     extraScope: directoryScope,
     changes: false,
     discloses: true,
@@ -29,28 +51,23 @@ export const setUpOperations = [
     }),
     audit: { fields: ['address'], when: always },
     async run(host, request, { connection }) {
-      const { backups } = host;
       const access = { ...request, address: normaliseDestination(request.address) };
-      const isDirectory = isDirectoryAddress(access.address);
-      if (isDirectory) await backups.perform(connection, ({ signal }) => reachDirectory(host, access.address, signal));
-      const header = await backups
-        .perform(connection, (work) => backups.repositoryHeader(access, work))
-        .catch((thrown: unknown) => {
-          if (!isDirectory || !isErrno(thrown, 'ENXIO')) throw thrown;
-          return undefined;
-        });
-      return { header: header ?? null };
+      return { header: (await host.backups.perform(connection, (work) => headerAt(host, access, work))) ?? null };
     },
   }),
   operation({
     name: 'backup-add',
     summary: 'Define a backup, once its destination has answered',
-    access: 'named',
+    access: 'console-or-named',
     extraScope: directoryScope,
     changes: true,
     request: {
       ...{ name: text, address, key, credentials, limit },
       header: about('Creates the repository with this header.', v.optional(repositoryHeaderSchema)),
+      secret: about(
+        'The text of the key, in place of `key` and `header`, or null for no encryption. The daemon opens or creates the repository.',
+        v.optional(v.nullable(v.pipe(text, v.maxLength(4096)))),
+      ),
       path: v.optional(path, '/'),
       every: about('In seconds. Without it, the backup runs only on request.', v.optional(integer(1))),
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
@@ -69,9 +86,12 @@ export const setUpOperations = [
     },
     async run(host, request, { connection }) {
       const { backups, pool } = host;
-      const { name, header, every, keep, accounts, expireOthers, replace } = request;
-      const destination = { address: normaliseDestination(request.address), key: request.key, credentials: request.credentials };
+      const { name, secret, every, keep, accounts, expireOthers, replace } = request;
+      const place = { address: normaliseDestination(request.address), credentials: request.credentials };
       needWritable(host);
+      if (secret !== undefined && (request.key ?? request.header) !== undefined) refuse('EINVAL', '"secret" excludes "key" and "header"');
+      const { header, key: opener } = secret === undefined ? request : await keyFrom(host, place, secret, connection);
+      const destination = { ...place, key: opener };
       if (isSshAddress(destination.address) && (destination.key ?? destination.credentials ?? header) !== undefined)
         refuse('EINVAL', 'only a repository has keys');
       if (isSshAddress(destination.address) && request.parity)

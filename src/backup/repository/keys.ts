@@ -1,4 +1,4 @@
-/** Makes and opens the key slot of a repository. Argon2id blocks the thread, so only a command may call these, never a daemon. */
+/** Makes and opens the key slot of a repository. Argon2id blocks the thread, so a daemon calls these only in a thread of their own. */
 import type { Clock, Random } from '../../base/async/clock.js';
 import { createSlot, openSlots } from '../../base/crypto/key-slots.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';

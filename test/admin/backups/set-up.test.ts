@@ -4,7 +4,7 @@ import t from 'tap';
 import { judgeDirectory } from '../../../src/admin/backups/directory-place.js';
 import { backupOperations } from '../../../src/admin/backups/operations.js';
 import { neededVariables } from '../../../src/admin/backups/recovery.js';
-import { sheetOf } from '../../../src/cli/commands/backups/sheet.js';
+import { sheetOf } from '../../../src/admin/backups/sheet.js';
 import { serviceWarnings } from '../../../src/cli/commands/backups/warnings.js';
 import { configuredMountpoints } from '../../../src/config/fstab.js';
 import { isValidDestination, normaliseDestination, destinationsOverlap } from '../../../src/backup/open-destination.js';

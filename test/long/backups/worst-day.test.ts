@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
-import type { Sheet } from '../../../src/cli/commands/backups/sheet.js';
+import type { Sheet } from '../../../src/admin/backups/sheet.js';
 import { BUCKET, TestStore } from '../../disk/s3/test-store.js';
 import { shell } from '../../support/place.js';
 import { mainProgram, TestPool } from '../../support/pool.js';

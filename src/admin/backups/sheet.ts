@@ -1,0 +1,62 @@
+/** Words the recovery sheet of a backup, for the command and the console. */
+import { shellWord } from '../../base/printable.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
+import { parseStoreAddress } from '../../disk/s3/address.js';
+import { isSshAddress } from '../../backup/ssh/address.js';
+import type { Recovery } from './recovery.js';
+
+const KEY_FILE = 'backup.key';
+
+export interface Sheet extends Pick<Recovery, 'address' | 'path' | 'key_fingerprint'> {
+  /** The lines of a shell script. */
+  readonly commands: readonly string[];
+}
+
+/** Returns the lines that make the address reachable. */
+function preparation({ address, variables }: Recovery): string[] {
+  if (isDirectoryAddress(address)) return ["# Mount the backup's disk. If it has another mount point now, change the path after --from."];
+  if (isSshAddress(address)) return ['# Set up ~/.ssh, so that ssh reaches the other machine without a question or a password.'];
+  const { ca, profile } = parseStoreAddress(address);
+  const certificates = (path: string): string => `# Put the certificate of the store's authority at ${shellWord(path)}`;
+  return [
+    `# Fill in the credentials of the store${profile === undefined ? '' : `, which the old machine had in the profile "${profile}"`}.`,
+    'export AWS_ACCESS_KEY_ID=YOUR_KEY AWS_SECRET_ACCESS_KEY=YOUR_SECRET',
+    ...(ca === undefined ? [] : [certificates(ca)]),
+    ...variables.flatMap(({ name, value }) =>
+      name.startsWith('AWS_') || value === null ? [] : [certificates(value), `export ${name}=${shellWord(value)}`],
+    ),
+  ];
+}
+
+export function sheetOf(poolName: string, recovery: Recovery): Sheet {
+  const { address, path, key_fingerprint: fingerprint, accounts, pool_is_encrypted: encrypts } = recovery;
+  // A profile would take precedence over the keys in the environment.
+  const place = address.startsWith('s3://') ? address.replace(/&profile=[^&]*/, '') : address;
+  const from = `--from ${shellWord(place)}${fingerprint === null ? '' : ` --backup-key-file ${KEY_FILE}`}`;
+  // The partition of a cluster becomes a pool of its own.
+  const pool = poolName.replace(/\.(\d+)$/, '-$1');
+  const commands = [
+    ...preparation(recovery),
+    ...(fingerprint === null ? [] : [`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`]),
+    `ostraka backup list ${from}`,
+    '# Fill in the directories of the new disks.',
+    `ostraka init ${pool} --disk /mnt/disk1 /mnt/disk2 /mnt/disk3${encrypts ? ' --encrypt' : ''}`,
+    `ostraka backup restore ${pool} ${from} --into /${accounts ? ' --accounts' : ''}`,
+    `mkdir -p /srv/${pool}`,
+    `ostraka mount ${pool} /srv/${pool}`,
+  ];
+  return { address, path, key_fingerprint: fingerprint, commands };
+}
+
+export function sheetLines(pool: string, name: string, made: Sheet): string[] {
+  return [
+    `Recovery sheet of backup "${name}", which copies ${made.path} of pool "${pool}"`,
+    `  Address:          ${made.address}`,
+    `  Key fingerprint:  ${made.key_fingerprint ?? 'none, because the backup has no key'}`,
+    '',
+    'On a new machine, install Ostraka and run:',
+    ...made.commands.map((line) => `  ${line}`),
+    '',
+    'This sheet holds no secret. Keep it, and all that it asks for, away from this machine.',
+  ];
+}
