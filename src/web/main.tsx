@@ -28,6 +28,18 @@ const PAGES: readonly PageEntry[] = [
     load: async () => (await import('./files/page.js')).FilesPage,
   },
 
+  {
+    id: 'snapshots',
+    label: 'Snapshots',
+    icon: 'history',
+    ofPartition: true,
+    load: async () => (await import('./snapshots/page.js')).SnapshotsPage,
+  },
+
+  { id: 'backups', label: 'Backups', icon: 'archive', ofPartition: true, load: async () => (await import('./backups/page.js')).BackupsPage },
+
+  { id: 'alerts', label: 'Alerts', icon: 'bell', load: async () => (await import('./alerts/page.js')).AlertsPage },
+
   { id: 'buckets', label: 'Buckets', icon: 'bucket', forUsers: true, load: async () => (await import('./buckets/page.js')).BucketsPage },
 
   { id: 'access', label: 'Access', icon: 'key', load: async () => (await import('./access/page.js')).AccessPage },

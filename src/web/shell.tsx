@@ -148,6 +148,7 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
   const entry = route.page === '' || isLink ? visible[0] : visible.find(({ id }) => id === route.page);
   const shown = useRef(entry);
   useEffect(() => {
+    document.querySelector('.navigation [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
     if (shown.current === entry) return;
     shown.current = entry;
     main.current?.focus({ preventScroll: true });

@@ -15,6 +15,7 @@ import { formatAgo, formatBytes, formatDuration, plural, sentence } from '../ui/
 import { Badge, type Tone } from '../ui/indicators.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { attempt } from '../ui/toast.js';
+import { ScrubSchedule } from './scrub-schedule.js';
 
 interface Kind {
   readonly purpose: string;
@@ -150,6 +151,7 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
                   <Message text={last} />
                 </p>
               )}
+              {job.kind === 'scrub' && <ScrubSchedule readOnly={readOnly} />}
               {job.kind === 'dedup' && <DedupSetting readOnly={readOnly} />}
             </div>
             {kind?.afterCancel !== undefined && !readOnly && <Controls job={job} {...kind} />}

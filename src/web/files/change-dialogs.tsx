@@ -49,7 +49,7 @@ export function DeleteDialog({ source, item, onClose, onChanged }: DialogProps) 
         {isFolder && 'This deletes the folder and everything in it. '}
         {item.folder.bucket?.versioned === true
           ? 'If the bucket has versioning enabled, a deleted file can be restored from its versions.'
-          : 'Only a snapshot that was taken earlier can bring it back.'}
+          : 'Only an earlier snapshot or backup can bring it back.'}
       </p>
       {isFolder && removed > 0 && <p class="muted">Deleted so far: {plural(removed, 'item')}.</p>}
     </FormDialog>
@@ -61,17 +61,12 @@ const TARGETS = [
   { value: 'copy', label: 'A copy with another name' },
 ] as const;
 
-export function RestoreDialog({ item, onClose }: DialogProps) {
-  const { snapshot = '', path: folder } = item.view;
-  const name = shownName(item.entry.name);
-  const [target, setTarget] = useState<'place' | 'copy'>('place');
-  const [copy, setCopy] = useState(name.replace(/(?<=.)(\.\w+)?$/, ' (restored)$1'));
+/** Returns a function that restores a path of a snapshot, the line that shows its progress, and the signal of `useClosing`. */
+function useRestore(snapshot: string, subject: string) {
   const [files, setFiles] = useState(0);
   const closing = useClosing();
-  const restore = () =>
+  const restore = (path: string[], to: string[]) =>
     withConnection(async (control) => {
-      const to = [...folder, target === 'place' ? item.entry.name : checkName(copy)];
-      const path = [...pathOf(item)];
       // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
       const paths = /\p{Cs}/u.test(path.join('/')) ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true } : { path, to };
       const failures: RestoreFailure[] = [];
@@ -88,21 +83,64 @@ export function RestoreDialog({ item, onClose }: DialogProps) {
       }
       const reasons = [...failures, ...omissions].map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`)).join(' ');
       if (state.failed > 0) throw new Error(`${plural(state.failed, 'item')} could not be restored. ${reasons}`);
-      if (state.omitted > 0) throw new Error(`"${name}" was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
-      toast(state.files + state.versions === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
+      if (state.omitted > 0) throw new Error(`${subject} was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
+      toast(state.files + state.versions === 0 ? `${subject} is already as in the snapshot.` : `${subject} was restored.`);
     });
+  return { restore, closing, progress: files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p> };
+}
+
+export function RestoreDialog({ item, onClose }: DialogProps) {
+  const { snapshot = '', path: folder } = item.view;
+  const name = shownName(item.entry.name);
+  const [target, setTarget] = useState<'place' | 'copy'>('place');
+  const [copy, setCopy] = useState(name.replace(/(?<=.)(\.\w+)?$/, ' (restored)$1'));
+  const { restore, closing, progress } = useRestore(snapshot, `"${name}"`);
+  const submit = () => restore([...pathOf(item)], [...folder, target === 'place' ? item.entry.name : checkName(copy)]);
   return (
-    <FormDialog title={`Restore "${name}"?`} submitLabel="Restore" onSubmit={restore} onClose={() => closing.aborted || onClose()}>
+    <FormDialog title={`Restore "${name}"?`} submitLabel="Restore" onSubmit={submit} onClose={() => closing.aborted || onClose()}>
       <p>
         The pool copies it from the snapshot "{snapshot}". A file that now has the same path is replaced.
         {item.entry.type === 'directory' && ' Files that were added to the folder later stay.'}
       </p>
       <Select label="Restore to" options={TARGETS} value={target} onChange={setTarget} />
       {target === 'copy' && <TextField label="Name of the copy" required value={copy} onChange={setCopy} />}
-      {files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p>}
+      {progress}
     </FormDialog>
   );
 }
+
+const WHOLE_TARGETS = [
+  { value: 'copy', label: 'A new folder' },
+  { value: 'place', label: 'The original places' },
+] as const;
+
+export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: string; readonly onClose: () => void }) {
+  const [target, setTarget] = useState<'place' | 'copy'>('copy');
+  const [copy, setCopy] = useState(`restored-${snapshot}`);
+  const { restore, closing, progress } = useRestore(snapshot, 'Everything');
+  return (
+    <FormDialog
+      title={`Restore everything from "${snapshot}"?`}
+      submitLabel="Restore"
+      danger={target === 'place'}
+      onSubmit={() => restore([], target === 'place' ? [] : [checkName(copy)])}
+      onClose={() => closing.aborted || onClose()}
+    >
+      <p>A file that now has the same path is replaced. Files that were added later stay. To restore less, browse the snapshot.</p>
+      <Select label="Restore to" options={WHOLE_TARGETS} value={target} onChange={setTarget} />
+      {target === 'copy' && <TextField label="Name of the folder" required value={copy} onChange={setCopy} />}
+      {progress}
+    </FormDialog>
+  );
+}
+
+export const SNAPSHOT_DIALOG = {
+  title: 'Take a snapshot of the pool',
+  label: 'Name',
+  submitLabel: 'Take it',
+  hint: 'The default is the time.',
+  isOptional: true,
+} as const;
 
 interface NameDialogProps {
   readonly title: string;

@@ -3,8 +3,10 @@ import { Button } from '../ui/button.js';
 import { formatBytes, formatTime, plural } from '../ui/format.js';
 import { Icon, type IconName } from '../ui/icons.js';
 import { Badge } from '../ui/indicators.js';
-import { Menu } from '../ui/menu.js';
+import { Menu, type MenuItem } from '../ui/menu.js';
+import { saveUrl } from '../ui/save.js';
 import { Table, type Column } from '../ui/table.js';
+import { attempt } from '../ui/toast.js';
 import { canDownload, canShare, tabsOf, type Action } from './file-dialog.js';
 import { folderLink, kindOf, shownName, type Path } from './names.js';
 import { pathOf, type Entry, type FileSource, type Item, type Listing, type View } from './source.js';
@@ -21,6 +23,11 @@ const collator = new Intl.Collator(undefined, { numeric: true });
 /** Returns the link to another folder that is shown in the same way. */
 export function viewLink({ snapshot, deleted }: View, path: Path): string {
   return folderLink(path, { snapshot, deleted: deleted ? 'yes' : undefined });
+}
+
+export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | false {
+  if (archiveUrl === undefined) return false;
+  return { label: 'Download as ZIP', icon: 'download', onSelect: () => void attempt(async () => saveUrl(await archiveUrl(view))) };
 }
 
 /** A folder that fits on one page is sorted for people. A larger one stays in the order in which its pages arrive. */
@@ -73,10 +80,14 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
     const name = shownName(item.entry.name);
     const choice = (action: Action, label: string, icon: IconName) => ({ label, icon, onSelect: () => onAction(action, item) });
     const isPast = view.snapshot !== undefined;
+    const canMove = source.rename !== undefined && !isPast && item.entry.deleted !== true;
     const items = [
       tabsOf(item).includes('details') && choice('details', 'Details', 'info'),
       tabsOf(item).includes('versions') && choice('versions', 'Versions', 'history'),
       canShare(item) && choice('share', 'Share a link', 'link'),
+      item.entry.type === 'directory' && zipChoice(source, { ...view, path: pathOf(item) }),
+      canMove && choice('rename', 'Rename', 'edit'),
+      canMove && choice('move', 'Move', 'swap'),
       !isPast && item.entry.deleted !== true && { ...choice('delete', 'Delete', 'trash'), danger: true },
     ];
     return (

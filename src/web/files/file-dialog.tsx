@@ -12,7 +12,7 @@ import { Versions } from './versions.js';
 const LABELS = { preview: 'Preview', details: 'Details', versions: 'Versions' } as const;
 
 export type Tab = keyof typeof LABELS;
-export type Action = Tab | 'share' | 'restore' | 'delete';
+export type Action = Tab | 'share' | 'restore' | 'delete' | 'rename' | 'move';
 
 export interface DialogProps extends ItemProps {
   readonly onClose: () => void;

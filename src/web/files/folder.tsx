@@ -11,6 +11,7 @@ import { Empty, ErrorState, Loading } from '../ui/states.js';
 import { DeleteDialog, RestoreDialog } from './change-dialogs.js';
 import { EntryTable, viewLink } from './entry-table.js';
 import { FileDialog, type Action } from './file-dialog.js';
+import { MoveDialog, RenameDialog } from './move-dialogs.js';
 import { shownName } from './names.js';
 import { usePages } from './pages.js';
 import { ShareDialog } from './share-dialog.js';
@@ -162,6 +163,10 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
         <DeleteDialog {...dialog} />
       ) : open.action === 'restore' ? (
         <RestoreDialog {...dialog} />
+      ) : open.action === 'rename' ? (
+        <RenameDialog {...dialog} />
+      ) : open.action === 'move' ? (
+        <MoveDialog {...dialog} />
       ) : open.action === 'share' ? (
         <ShareDialog {...dialog} />
       ) : (

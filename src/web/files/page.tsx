@@ -2,7 +2,8 @@
 import { useRef, useState } from 'preact/hooks';
 import type { SnapshotReport } from '../../admin/snapshots/reports.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
-import { chosenPartition, control, withConnection } from '../api/client.js';
+import { chosenPartition, control } from '../api/client.js';
+import { listSnapshots } from '../api/snapshots.js';
 import { Button } from '../ui/button.js';
 import { Select } from '../ui/field.js';
 import { formatTime } from '../ui/format.js';
@@ -14,8 +15,9 @@ import { Page, type PageProps } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { navigate } from '../ui/router.js';
 import { attempt, toast } from '../ui/toast.js';
-import { checkName, NameDialog } from './change-dialogs.js';
+import { checkName, NameDialog, SNAPSHOT_DIALOG } from './change-dialogs.js';
 import { useDrop, type Chosen } from './drop.js';
+import { zipChoice } from './entry-table.js';
 import './files.css';
 import { Folder } from './folder.js';
 import { folderLink, pathOfLink, shownName } from './names.js';
@@ -24,16 +26,6 @@ import { s3Source } from './s3-source.js';
 import type { View } from './source.js';
 import { UploadList } from './upload-list.js';
 import { enqueue } from './upload-queue.js';
-import { taskPages } from '../../admin/paging.js';
-
-/** Returns the snapshots, newest first. */
-function listSnapshots(): Promise<SnapshotReport[]> {
-  return withConnection(async (request) => {
-    const all: SnapshotReport[] = [];
-    for await (const { items } of taskPages({ request }, { verb: 'snapshot-list', sizes: false })) all.push(...items);
-    return all.reverse();
-  });
-}
 
 function SnapshotSelector({ view, snapshots }: { readonly view: View; readonly snapshots: readonly SnapshotReport[] }) {
   if (snapshots.length === 0) return null;
@@ -69,13 +61,7 @@ function UploadButton({ onChosen }: { readonly onChosen: (files: Chosen[]) => vo
 const DIALOGS = {
   folder: { title: 'New folder', label: 'Name', submitLabel: 'Create' },
   path: { title: 'Go to a path', label: 'Path', submitLabel: 'Go', hint: 'Begin at the top, as in photos/summer.' },
-  snapshot: {
-    title: 'Take a snapshot of the pool',
-    label: 'Name',
-    submitLabel: 'Take it',
-    hint: 'The default is the time.',
-    isOptional: true,
-  },
+  snapshot: SNAPSHOT_DIALOG,
 } as const;
 
 export function FilesPage({ session, route }: PageProps) {
@@ -87,7 +73,7 @@ export function FilesPage({ session, route }: PageProps) {
   const [round, setRound] = useState(0);
   const { data: status } = usePoolStatus();
   const snapshotCount = status?.snapshots?.count;
-  const snapshots = useLoad(() => (isOperator ? listSnapshots() : Promise.resolve([])), [round, snapshotCount]);
+  const snapshots = useLoad(() => (isOperator ? listSnapshots(false) : Promise.resolve([])), [round, snapshotCount]);
   const canAdd = snapshot === undefined && (isOperator || view.path.length > 0);
   const upload = (files: Chosen[] | Promise<Chosen[]>) => void attempt(async () => enqueue(source, view.path, await files));
   const isDragging = useDrop(canAdd ? upload : undefined);
@@ -110,6 +96,7 @@ export function FilesPage({ session, route }: PageProps) {
         label="More actions"
         items={[
           { label: 'Go to a path', icon: 'search', onSelect: () => setDialog('path') },
+          zipChoice(source, view),
           isOperator && { label: 'Take a snapshot', icon: 'clock', onSelect: () => setDialog('snapshot') },
         ]}
       />

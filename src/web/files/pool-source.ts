@@ -72,6 +72,16 @@ export const poolSource: FileSource = {
     for (let step = { removed: 0, done: false }; !step.done; yield step.removed) step = await call<RemovalReport>('DELETE', 'entry', query);
   },
 
+  async rename(item, to) {
+    await call('POST', 'rename', { path: escapePath(pathOf(item)), ino: (await inodesOf(item)).file, to: escapePath(to) });
+  },
+
+  async archiveUrl({ path, snapshot }) {
+    const query = { path: escapePath(path), snapshot };
+    await call('GET', 'archive-check', query);
+    return contentUrl('/api/files/archive', query);
+  },
+
   async upload(path, file, overwrite) {
     const { id } = await call<UploadReport>('POST', 'upload', { path: escapePath(path), size: file.size, overwrite: String(overwrite) });
     return {

@@ -48,6 +48,10 @@ export interface FileSource {
   makeFolder(path: Path): Promise<void>;
   /** Removes a file, or a folder with its contents. It yields the number of entries that each step has removed. */
   remove(item: Item): AsyncGenerator<number, void, undefined>;
+  /** Never replaces anything. S3 could only copy and delete object by object, so a user has neither this nor `archiveUrl`. */
+  readonly rename?: (item: Item, to: Path) => Promise<void>;
+  /** Returns the address of a folder's ZIP archive. A browser does not say why a download fails, so this finds out first. */
+  readonly archiveUrl?: (view: View) => Promise<string>;
   /** Without `overwrite`, this or a method of the transfer fails with EEXIST if the file exists. */
   upload(path: Path, file: File, overwrite: boolean): Promise<Transfer>;
 }

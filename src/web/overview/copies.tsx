@@ -6,6 +6,7 @@ import { damageText, isAtRisk } from '../../backup/damage-text.js';
 import { formatAgo, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
+import { href } from '../ui/router.js';
 import { Table, type Column } from '../ui/table.js';
 
 function Ago({ seconds }: { readonly seconds: number | null }) {
@@ -45,7 +46,7 @@ function BackupState({ backup }: { readonly backup: BackupReport }) {
   );
 }
 
-const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
+export const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
   {
     header: 'Backup',
     cell: ({ name, path, target }) => (
@@ -90,7 +91,7 @@ export function Copies({ status: { backups, replicas } }: { readonly status: Sta
   return (
     <>
       {backups && backups.length > 0 && (
-        <Card title="Backups" flush>
+        <Card title="Backups" actions={<a href={href(['backups'])}>Manage</a>} flush>
           <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} />
         </Card>
       )}

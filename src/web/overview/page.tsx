@@ -8,6 +8,7 @@ import { href } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { Bays } from './bays.js';
 import { Copies } from './copies.js';
+import { Doctor, useDoctor } from './doctor.js';
 import { EventsPage, RecentEvents } from './events.js';
 import { Figures } from './figures.js';
 import { isActive, jobName, JobProgress } from './job-progress.js';
@@ -27,14 +28,16 @@ function whereServed({ state, mountpoint, s3 }: StatusReport): string {
 
 function Overview({ status }: { readonly status: StatusReport }) {
   const jobs = status.jobs.filter(isActive);
+  const doctor = useDoctor();
   return (
     <>
-      <Verdict status={status} />
+      <Verdict status={status} open={doctor.error === undefined ? doctor.data?.open : undefined} />
       {status.quotas !== undefined && status.quotas.nearly_full > 0 && (
         <Notice tone="warning">
           <a href={href(['quotas'])}>{plural(status.quotas.nearly_full, 'quota is', 'quotas are')} full or nearly full.</a>
         </Notice>
       )}
+      <Doctor load={doctor} />
       <Figures status={status} />
       <Card title="Disks" actions={<a href={href(['disks'])}>Manage</a>}>
         <Bays disks={status.disks} />

@@ -66,7 +66,8 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
   return { headline: 'The pool is degraded and needs attention.', remedy: worst.message, onDisksPage };
 }
 
-function adviceOf(status: StatusReport): Advice {
+/** @param open the number of the doctor's open points, if it is known */
+function adviceOf(status: StatusReport, open: number | undefined): Advice {
   const [worst] = status.problems;
   if (worst !== undefined) return adviceFor(status, worst);
   const doubtful = status.disks.find(({ hardware }) => hardware?.smart === 'failing');
@@ -117,7 +118,8 @@ function adviceOf(status: StatusReport): Advice {
     };
   const present = status.disks.filter((disk) => disk.present).length;
   const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
-  return { headline: 'The pool is healthy.', remedy: `${disks} working, and there is nothing to do.`, onDisksPage: false };
+  const rest = open === undefined ? '' : open === 0 ? ', and there is nothing to do' : `, but ${plural(open, 'open point')} below could still lose files`;
+  return { headline: 'The pool is healthy.', remedy: `${disks} working${rest}.`, onDisksPage: false };
 }
 
 function List({ messages }: { readonly messages: readonly string[] }) {
@@ -132,8 +134,8 @@ function List({ messages }: { readonly messages: readonly string[] }) {
   );
 }
 
-export function Verdict({ status }: { readonly status: StatusReport }) {
-  const { headline, remedy, onDisksPage, isWarning = false } = adviceOf(status);
+export function Verdict({ status, open }: { readonly status: StatusReport; readonly open: number | undefined }) {
+  const { headline, remedy, onDisksPage, isWarning = false } = adviceOf(status, open);
   const tone = status.health === 'good' && isWarning ? 'warning' : HEALTH[status.health].tone;
   const problems = status.problems.map(({ message }) => message);
   const details = problems.filter((message) => message !== remedy && !REPEATS_REMEDY.test(message));

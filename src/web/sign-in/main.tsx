@@ -1,4 +1,4 @@
-/** The sign-in page. It redeems the operator's one-time link, takes an S3 user's access key, or leads to a provider. */
+/** The sign-in page. It redeems the operator's one-time link, takes a password or an access key, or leads to a provider. */
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { SSO_CALLBACK_PATH, type ProviderChoice } from '../../frontend/console/api/messages.js';
@@ -102,9 +102,9 @@ function SignIn() {
         <div class="sign-in-card">
           <Providers onError={setError} />
           <form class="stack" onSubmit={submit}>
-            <TextField label="Access key" autocomplete="username" mono required value={accessKey} onChange={setAccessKey} />
+            <TextField label="User name or access key" autocomplete="username" mono required value={accessKey} onChange={setAccessKey} />
             <TextField
-              label="Secret key"
+              label="Password or secret key"
               type="password"
               autocomplete="current-password"
               mono
@@ -117,7 +117,7 @@ function SignIn() {
             </Button>
           </form>
           <section class="stack">
-            <h2>Are you the operator?</h2>
+            <h2>Are you the operator, and have no password?</h2>
             <p class="muted">Run this command on the pool's machine, and open the link that it prints.</p>
             <pre>ostraka console login POOL</pre>
           </section>

@@ -1,9 +1,8 @@
 /** The forms that add a target and a rule. */
-import { useState } from 'preact/hooks';
 import type { TargetReport } from '../../targets/target-report.js';
 import { control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
-import { Checkbox, Select, TextField } from '../ui/field.js';
+import { Checkbox, Select, TextField, useForm } from '../ui/field.js';
 import { toast } from '../ui/toast.js';
 
 type Kind = TargetReport['kind'];
@@ -17,15 +16,6 @@ const EXAMPLES: Readonly<Record<Kind, string>> = {
 };
 
 const NEW_TARGET = { name: '', kind: 'webhook' as Kind, url: '', token: '', jetstream: false, id: '', secret: '', buckets: '' };
-
-function useForm<Form extends object>(empty: Form) {
-  const [form, setForm] = useState(empty);
-  const field = <Name extends keyof Form>(key: Name) => ({
-    value: form[key],
-    onChange: (value: Form[Name]) => setForm((last) => ({ ...last, [key]: value })),
-  });
-  return { form, field };
-}
 
 export function TargetDialog({ onClose }: { readonly onClose: () => void }) {
   const { form, field } = useForm(NEW_TARGET);

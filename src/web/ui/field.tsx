@@ -1,6 +1,6 @@
 /** Labelled form fields. Each takes its `value` and reports a new one to `onChange`. */
 import type { ComponentChildren } from 'preact';
-import { useId } from 'preact/hooks';
+import { useId, useState } from 'preact/hooks';
 
 interface FieldProps<Value> {
   readonly label: string;
@@ -17,6 +17,16 @@ interface FieldProps<Value> {
 interface TextProps extends FieldProps<string> {
   readonly placeholder?: string;
   readonly mono?: boolean;
+}
+
+/** Keeps the values of a form. `field` returns the `value` and `onChange` of one. */
+export function useForm<Form extends object>(empty: Form) {
+  const [form, setForm] = useState(empty);
+  const field = <Name extends keyof Form>(key: Name) => ({
+    value: form[key],
+    onChange: (value: Form[Name]) => setForm((last) => ({ ...last, [key]: value })),
+  });
+  return { form, field };
 }
 
 /** Returns the attributes that tie a control to its label and hint, and a function that puts these around it. */

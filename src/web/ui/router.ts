@@ -42,6 +42,12 @@ export function href(segments: readonly string[], query: Query = {}): string {
   return `#/${segments.map(encodeURIComponent).join('/')}${parameters.size === 0 ? '' : `?${parameters.toString()}`}`;
 }
 
+/** Returns whether the route has a parameter, as in `#/backups?add`, and a function that removes it. A link can so open a dialog. */
+export function useRouteFlag(name: string): readonly [isSet: boolean, clear: () => void] {
+  const { page, query } = useRoute();
+  return [query.has(name), () => navigate(href([page]), { replace: true })];
+}
+
 /** Goes to a link from `href`. With `replace`, the Back button skips the present route. */
 export function navigate(link: string, { replace = false } = {}): void {
   if (replace) location.replace(link);

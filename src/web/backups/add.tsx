@@ -1,0 +1,184 @@
+/** Adds a backup in two steps: the destination, and then the key of a repository. A new key is saved before anything depends on it. */
+import { useRef, useState } from 'preact/hooks';
+import type { ControlRequest } from '../../admin/operations.js';
+import { control } from '../api/client.js';
+import { Button } from '../ui/button.js';
+import { Copyable } from '../ui/copy.js';
+import { FormDialog } from '../ui/dialog.js';
+import { Checkbox, Select, TextArea, TextField, useForm } from '../ui/field.js';
+import { Notice } from '../ui/indicators.js';
+import { saveText } from '../ui/save.js';
+
+type Request = ControlRequest<'backup-add'>;
+/** What the address holds now. */
+type Found = 'nothing' | 'encrypted' | 'unencrypted';
+
+const KEY_BYTES = 32;
+
+const KINDS = [
+  { value: 'directory', label: 'A directory, such as a USB disk' },
+  { value: 's3', label: 'A bucket in an S3 store' },
+  { value: 'ssh', label: 'A pool on another machine, over ssh' },
+] as const;
+const INTERVALS = [
+  { value: '3600', label: 'Every hour' },
+  { value: '86400', label: 'Every day' },
+  { value: '604800', label: 'Every week' },
+  { value: '', label: 'Only on request' },
+] as const;
+const KEEPS = { month: { hourly: 24, daily: 30 }, year: { hourly: 24, daily: 30, monthly: 12 }, all: undefined };
+const KEEP_OPTIONS = [
+  { value: 'month', label: '24 hours and 30 days' },
+  { value: 'year', label: '24 hours, 30 days, 12 months' },
+  { value: 'all', label: 'Every point' },
+] as const;
+
+const NEW_BACKUP = {
+  ...{ name: '', kind: 'directory' as (typeof KINDS)[number]['value'], directory: '', ssh: '', path: '/', accounts: true },
+  ...{ endpoint: '', bucket: '', region: '', id: '', secret: '' },
+  ...{ every: '86400' as (typeof INTERVALS)[number]['value'], keep: 'year' as keyof typeof KEEPS },
+};
+type Form = ReturnType<typeof useForm<typeof NEW_BACKUP>>;
+
+/** @throws Error */
+function addressOf({ kind, directory, ssh, bucket, endpoint, region }: Form['form']): string {
+  if (kind === 'ssh') return `ssh://${ssh.trim().replace(/^ssh:\/\//i, '')}`;
+  if (kind === 'directory' && !directory.startsWith('/')) throw new Error('The directory must begin with a slash.');
+  if (kind === 'directory') return directory;
+  if (!/^(https?:\/\/|$)/i.test(endpoint.trim())) throw new Error('The endpoint must begin with https:// or http://.');
+  const query = Object.entries({ endpoint, region }).flatMap(([name, value]) => (value.trim() === '' ? [] : `${name}=${value.trim()}`));
+  return `s3://${bucket.trim().replace(/^s3:\/\//i, '')}${query.length === 0 ? '' : `?${query.join('&')}`}`;
+}
+
+function requestOf(form: Form['form']): Request {
+  const { name, kind, path, id, secret } = form;
+  const credentials = kind === 's3' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
+  const [every, keep, accounts] = [Number(form.every) || undefined, KEEPS[form.keep], form.accounts && kind !== 'ssh'];
+  return { verb: 'backup-add', name: name.trim(), address: addressOf(form), credentials, path, every, keep, accounts };
+}
+
+function Destination({ form: { kind }, field }: Form) {
+  if (kind === 'directory') {
+    const hint = "A new or empty directory on the pool's machine, or one that holds a backup. Its disk must be mounted.";
+    return <TextField label="Directory" required mono placeholder="/mnt/usb/backup" hint={hint} {...field('directory')} />;
+  }
+  if (kind === 'ssh') {
+    const hint = 'The user who runs this pool must reach the host without a question or a password.';
+    return <TextField label="Address" required mono placeholder="ssh://HOST/POOL/DIR" hint={hint} {...field('ssh')} />;
+  }
+  return (
+    <>
+      <TextField label="Endpoint" mono placeholder="https://s3.example.com" hint="Leave it empty for AWS." {...field('endpoint')} />
+      <div class="field-grid">
+        <TextField label="Bucket and prefix" required mono placeholder="backups/nas" {...field('bucket')} />
+        <TextField label="Region, if the store needs one" mono {...field('region')} />
+        <TextField label="Access key" required mono {...field('id')} />
+        <TextField label="Secret key" required type="password" {...field('secret')} />
+      </div>
+    </>
+  );
+}
+
+function newKey(): string {
+  return Array.from(crypto.getRandomValues(new Uint8Array(KEY_BYTES)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+}
+
+interface KeyProps {
+  readonly request: Request;
+  readonly add: (request: Request) => Promise<void>;
+  readonly onClose: () => void;
+}
+
+function NewKeyDialog({ request, add, onClose }: KeyProps) {
+  const [key] = useState(newKey);
+  const { form, field } = useForm({ encrypts: true, isSaved: false });
+  // Without encryption, the destination must not get the secrets of the S3 users.
+  const submit = () => add(form.encrypts ? { ...request, secret: key } : { ...request, secret: null, accounts: false });
+  return (
+    <FormDialog wide title="Save the key" submitLabel="Add the backup" disabled={form.encrypts && !form.isSaved} onSubmit={submit} onClose={onClose}>
+      <Checkbox label="Encrypt the backup" {...field('encrypts')} />
+      {form.encrypts ? (
+        <>
+          <Notice tone="warning">
+            <strong>This key is shown only now.</strong> If this machine is lost, nothing can be restored without it. Keep it elsewhere, such
+            as in a password manager.
+          </Notice>
+          <Copyable text={key} label="Copy the key" />
+          <div class="row">
+            <Button icon="download" onClick={() => saveText(`${request.name}-backup.key`, `${key}\n`)}>
+              Download the key
+            </Button>
+          </div>
+          <Checkbox label="I have saved the key" {...field('isSaved')} />
+        </>
+      ) : (
+        <Notice tone="warning">Anyone who gets the backup can read all its files. It will not hold the S3 users and keys.</Notice>
+      )}
+    </FormDialog>
+  );
+}
+
+function AttachDialog({ request, add, onClose, isEncrypted }: KeyProps & { readonly isEncrypted: boolean }) {
+  const [key, setKey] = useState('');
+  const submit = () => add(isEncrypted ? { ...request, secret: key } : { ...request, secret: null, accounts: false });
+  return (
+    <FormDialog wide title="This address holds a backup" submitLabel="Attach the backup" onSubmit={submit} onClose={onClose}>
+      <p>Its points in time stay, and you can restore them. Later runs add this pool's files as new points.</p>
+      {isEncrypted ? (
+        <TextArea label="Key or passphrase" hint="Paste the content of the key file." required mono rows={2} value={key} onChange={setKey} />
+      ) : (
+        <Notice tone="warning">It is not encrypted, so it will not hold the S3 users and keys.</Notice>
+      )}
+    </FormDialog>
+  );
+}
+
+interface AddProps {
+  readonly onAdded: (name: string, warnings: readonly string[] | undefined) => void;
+  readonly onClose: () => void;
+}
+
+export function AddDialog({ onAdded, onClose }: AddProps) {
+  const { form, field } = useForm(NEW_BACKUP);
+  const [next, setNext] = useState<{ readonly request: Request; readonly found: Found } | undefined>(undefined);
+  /** The first dialog closes for the second, which leads back to it unless it has added the backup. */
+  const continues = useRef(false);
+  const add = async (request: Request) => {
+    const { name, warnings } = await control(request);
+    onAdded(name, warnings);
+  };
+  const submit = async () => {
+    const request = requestOf(form);
+    if (form.kind === 'ssh') return add(request);
+    const { header } = await control({ verb: 'backup-header', address: request.address, credentials: request.credentials });
+    continues.current = true;
+    setNext({ request, found: header === null ? 'nothing' : header.slots.length > 0 ? 'encrypted' : 'unencrypted' });
+  };
+  const back = () => {
+    continues.current = false;
+    setNext(undefined);
+  };
+  if (next?.found === 'nothing') return <NewKeyDialog request={next.request} add={add} onClose={back} />;
+  if (next !== undefined) return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={add} onClose={back} />;
+  return (
+    <FormDialog
+      wide
+      title="Add a backup"
+      submitLabel={form.kind === 'ssh' ? 'Add the backup' : 'Continue'}
+      onSubmit={submit}
+      onClose={() => continues.current || onClose()}
+    >
+      <div class="field-grid">
+        <TextField label="Name" required placeholder="usb" {...field('name')} />
+        <Select label="Destination" options={KINDS} {...field('kind')} />
+      </div>
+      <Destination form={form} field={field} />
+      <div class="field-grid">
+        <Select label="Runs" options={INTERVALS} {...field('every')} />
+        <Select label="Keeps" options={KEEP_OPTIONS} {...field('keep')} />
+      </div>
+      <TextField label="Folder to copy" required mono hint="A slash stands for the whole pool." {...field('path')} />
+      {form.kind !== 'ssh' && <Checkbox label="Also copy the S3 users, keys and policies" {...field('accounts')} />}
+    </FormDialog>
+  );
+}

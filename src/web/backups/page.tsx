@@ -1,0 +1,100 @@
+/** The Backups page. `#/backups?add` opens the form of a new backup, and `#/backups/NAME` shows the points of one. */
+import { useEffect, useState } from 'preact/hooks';
+import type { BackupReport } from '../../backup/backup-report.js';
+import { control } from '../api/client.js';
+import { BACKUP_COLUMNS } from '../overview/copies.js';
+import { Button } from '../ui/button.js';
+import { confirm } from '../ui/dialog.js';
+import { useStore } from '../ui/load.js';
+import { Menu } from '../ui/menu.js';
+import { Card, Page, type PageProps } from '../ui/page.js';
+import { usePoolStatus } from '../ui/pool-status.js';
+import { href, useRouteFlag } from '../ui/router.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { Table } from '../ui/table.js';
+import { attempt, toast } from '../ui/toast.js';
+import { AddDialog } from './add.js';
+import './backups.css';
+import { PointsPage } from './points.js';
+import { SheetDialog } from './sheet.js';
+import { TransferList } from './transfer-list.js';
+import { start, transfers } from './transfers.js';
+
+async function remove({ name, target }: BackupReport): Promise<void> {
+  const message = (
+    <span class="break">
+      The pool stops copying, and forgets the key and the credentials. What is at {target} stays, but an encrypted backup then opens only with
+      your copy of its key.
+    </span>
+  );
+  if (!(await confirm({ title: `Remove the backup "${name}"?`, message, confirmLabel: 'Remove', typed: name }))) return;
+  await attempt(async () => {
+    const { snapshots_left: left } = await control({ verb: 'backup-remove', name });
+    toast(`The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`);
+  });
+}
+
+function BackupList() {
+  const status = usePoolStatus();
+  const [isAdding, closeForm] = useRouteFlag('add');
+  const [sheet, setSheet] = useState<{ readonly name: string; readonly warnings?: readonly string[] } | undefined>(undefined);
+  const running = useStore(transfers).filter(({ result }) => result === undefined).length;
+  useEffect(status.reload, [running]);
+  const added = (name: string, warnings?: readonly string[]) => {
+    closeForm();
+    setSheet({ name, warnings });
+    status.reload();
+  };
+  const actions = (backup: BackupReport) => {
+    const { name } = backup;
+    return (
+      <>
+        <Button small label={`Restore from ${name}`} href={href(['backups', name])}>
+          Restore
+        </Button>
+        <Menu
+          label={`Actions for ${name}`}
+          items={[
+            { label: 'Run now', icon: 'play', onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name }) },
+            { label: 'Check', icon: 'shield', onSelect: () => void start(`Check of "${name}"`, { verb: 'backup-check', name }) },
+            { label: 'Recovery sheet', icon: 'text', onSelect: () => setSheet({ name }) },
+            { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove(backup).then(status.reload) },
+          ]}
+        />
+      </>
+    );
+  };
+  const empty = (
+    <Empty icon="archive" title="The pool has no backup">
+      A pool survives the loss of disks, but not a fire or a thief. You can also attach an existing backup, to restore from it.
+    </Empty>
+  );
+  const addButton = (
+    <Button variant="primary" icon="plus" href={href(['backups'], { add: '' })}>
+      Add a backup
+    </Button>
+  );
+  return (
+    <Page title="Backups" description="A backup keeps points in time of the pool in another place." actions={addButton}>
+      <TransferList />
+      <Card flush>
+        <Loaded load={status}>
+          {({ backups }) =>
+            backups ? (
+              <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} {...{ actions, empty }} />
+            ) : (
+              <Empty icon="danger" title="The definitions of the backups cannot be read" />
+            )
+          }
+        </Loaded>
+      </Card>
+      {isAdding && <AddDialog onAdded={added} onClose={closeForm} />}
+      {!isAdding && sheet !== undefined && <SheetDialog {...sheet} onClose={() => setSheet(undefined)} />}
+    </Page>
+  );
+}
+
+export function BackupsPage({ route }: PageProps) {
+  const [name] = route.segments;
+  return name === undefined ? <BackupList /> : <PointsPage name={name} />;
+}

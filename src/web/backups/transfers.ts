@@ -1,0 +1,99 @@
+/**
+ * Runs the backups, checks and restores that the operator starts, and words their outcomes. They continue on other pages of the console,
+ * but the daemon ends one whose tab has closed.
+ */
+import type { Outcome } from '../../admin/backups/transfer-task.js';
+import type { ControlRequest } from '../../admin/operations.js';
+import type { TransferProgress } from '../../backup/backup-report.js';
+import type { CheckResult, Incomplete, ReceiveResult, RunResult } from '../../backup/results.js';
+import { withConnection } from '../api/client.js';
+import { errorText, formatBytes, formatTime, plural } from '../ui/format.js';
+import type { Tone } from '../ui/indicators.js';
+import { Store } from '../ui/load.js';
+import { toast } from '../ui/toast.js';
+
+export interface Result {
+  readonly tone: Tone;
+  readonly message: string;
+  /** The files that are missing, the problems, and the daemon's notes. */
+  readonly details: readonly string[];
+  /** The directory that a restore has filled. */
+  readonly into?: string;
+}
+
+export interface Transfer {
+  readonly title: string;
+  readonly stopper: AbortController;
+  progress?: TransferProgress;
+  result?: Result;
+}
+
+type Request = ControlRequest<'backup-run' | 'backup-check' | 'backup-restore'>;
+
+/** The operator closes each finished one, or starts another with the same title. */
+export const transfers = new Store<readonly Transfer[]>([]);
+
+window.addEventListener('beforeunload', (event) => {
+  if (transfers.value.some(({ result }) => result === undefined)) event.preventDefault();
+});
+
+function missing({ count, paths }: Incomplete): string[] {
+  return count > paths.length ? [...paths, `and ${count - paths.length} more`] : [...paths];
+}
+
+function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): Result {
+  if (incomplete === undefined)
+    return { tone: notes.length > 0 ? 'warning' : 'good', message: `The backup has the state of ${formatTime(at)}. It sent ${formatBytes(sent)}.`, details: notes };
+  const message = `The copy is incomplete, because the pool could not read ${plural(incomplete.count, 'file')} whole. All others are copied.`;
+  return { tone: 'danger', message, details: [...missing(incomplete), ...notes] };
+}
+
+function checkResult({ points, read_bytes: bytes, problems, damaged_points: damaged = [], notes = [], ...rest }: CheckResult): Result {
+  const repaired = rest.repaired_objects ? ` It repaired ${plural(rest.repaired_objects, 'object')}.` : '';
+  const work = `The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.${repaired}`;
+  const files = damaged.flatMap(({ point, incomplete }) => (incomplete ? missing(incomplete).map((path) => `Point ${point}: ${path}`) : []));
+  const details = [...problems, ...files, ...notes];
+  if (problems.length > 0) return { tone: 'danger', message: `The backup has ${plural(problems.length, 'problem')}. ${work}`, details };
+  if (points === 0) return { tone: 'warning', message: 'The backup has no point in time yet, so nothing was checked.', details };
+  return { tone: notes.length > 0 ? 'warning' : 'good', message: `The backup restores. ${work}`, details };
+}
+
+function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult): Result {
+  if (incomplete === undefined)
+    return { tone: notes.length > 0 ? 'warning' : 'good', message: `The state of ${formatTime(at)} was restored into ${into}.`, details: notes, into };
+  const message = `The restore is incomplete, because the backup lacks data of ${plural(incomplete.count, 'file')}. All others are in ${into}.`;
+  return { tone: 'danger', message, details: [...missing(incomplete), ...notes], into };
+}
+
+function resultOf({ ran, checked, received }: Outcome): Result {
+  const result = (ran && runResult(ran)) ?? (checked && checkResult(checked)) ?? (received && restoreResult(received));
+  return result ?? { tone: 'warning', message: 'The daemon has reported no outcome.', details: [] };
+}
+
+function update(transfer: Transfer, changes: Partial<Transfer>): void {
+  Object.assign(transfer, changes);
+  transfers.set([...transfers.value]);
+}
+
+export function forget(transfer: Transfer): void {
+  transfers.set(transfers.value.filter((each) => each !== transfer));
+}
+
+/** Does nothing while a transfer with this title is running. */
+export async function start(title: string, request: Request): Promise<void> {
+  const earlier = transfers.value.find((each) => each.title === title);
+  if (earlier !== undefined && earlier.result === undefined) return;
+  const transfer: Transfer = { title, stopper: new AbortController() };
+  transfers.set([transfer, ...transfers.value.filter((each) => each !== earlier)]);
+  const result = await withConnection(async (control): Promise<Result> => {
+    let page = await control(request);
+    while (page.outcome === null) {
+      if (transfer.stopper.signal.aborted) return { tone: 'warning', message: 'You have stopped it. Start it again to complete it.', details: [] };
+      update(transfer, { progress: page.progress });
+      page = await control({ verb: 'backup-more', incomplete: true });
+    }
+    return resultOf(page.outcome);
+  }).catch((error: unknown): Result => ({ tone: 'danger', message: `It has failed. ${errorText(error)}`, details: [] }));
+  update(transfer, { result });
+  if (!location.hash.startsWith('#/backups')) toast(`${title}: ${result.message}`, result.tone);
+}

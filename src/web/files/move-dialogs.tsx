@@ -1,0 +1,97 @@
+/** The dialogs that rename a file or a folder, and move it to another folder. */
+import { useState } from 'preact/hooks';
+import { Button } from '../ui/button.js';
+import { FormDialog } from '../ui/dialog.js';
+import { TextField } from '../ui/field.js';
+import { errorText } from '../ui/format.js';
+import { Loaded } from '../ui/states.js';
+import { toast } from '../ui/toast.js';
+import { checkName } from './change-dialogs.js';
+import type { DialogProps } from './file-dialog.js';
+import { shownName, type Path } from './names.js';
+import { usePages } from './pages.js';
+import { hasCode, pathOf } from './source.js';
+
+const shownPath = (path: Path): string => `/${path.map(shownName).join('/')}`;
+
+async function rename({ source, item, onChanged }: DialogProps, to: Path, done: string): Promise<void> {
+  try {
+    await source.rename?.(item, to);
+    toast(done);
+  } catch (error) {
+    if (hasCode(error, 'EEXIST')) throw new Error(`${shownPath(to)} exists already. Nothing was changed.`, { cause: error });
+    if (hasCode(error, 'EXDEV')) throw new Error(`${errorText(error)} Move smaller parts, or use "mv" on the mount.`, { cause: error });
+    throw error;
+  } finally {
+    onChanged();
+  }
+}
+
+export function RenameDialog(props: DialogProps) {
+  const { view, entry } = props.item;
+  const old = shownName(entry.name);
+  const [name, setName] = useState(old);
+  const submit = () => rename(props, [...view.path, checkName(name)], `"${old}" is now called "${shownName(name)}".`);
+  return (
+    <FormDialog title={`Rename "${old}"`} submitLabel="Rename" disabled={name === old} onSubmit={submit} onClose={props.onClose}>
+      <TextField label="New name" required value={name} onChange={setName} />
+    </FormDialog>
+  );
+}
+
+export function MoveDialog(props: DialogProps) {
+  const { source, item } = props;
+  const name = shownName(item.entry.name);
+  const [path, setPath] = useState(item.view.path);
+  const { load, more, isBusy } = usePages(
+    (after, signal) => source.list({ path, snapshot: undefined, deleted: false }, { prefix: '', after }, signal),
+    ({ next }) => next,
+    [path],
+  );
+  const isSame = (a: Path, b: Path) => a.join('/') === b.join('/');
+  const folders = (load.data ?? []).flatMap(({ entries }) =>
+    entries.filter((each) => each.type === 'directory' && !isSame([...path, each.name], pathOf(item))),
+  );
+  const leavesBucket = load.data !== undefined && load.data[0].bucket?.name !== item.folder.bucket?.name;
+  return (
+    <FormDialog
+      title={`Move "${name}"`}
+      submitLabel="Move here"
+      disabled={isSame(path, item.view.path)}
+      onSubmit={() => rename(props, [...path, item.entry.name], `"${name}" was moved to ${shownPath(path)}.`)}
+      onClose={props.onClose}
+    >
+      <div class="row">
+        <Button small icon="left" label="Go up" disabled={path.length === 0} onClick={() => setPath(path.slice(0, -1))} />
+        <strong class="grow break" role="status">
+          <bdi>{shownPath(path)}</bdi>
+        </strong>
+      </div>
+      <Loaded load={load}>
+        {() =>
+          folders.length === 0 && more === undefined ? (
+            <p class="muted">There are no other folders here.</p>
+          ) : (
+            <ul class="folder-choices" aria-label="Folders">
+              {folders.map((folder) => (
+                <li key={folder.name}>
+                  <Button variant="ghost" icon="folder" onClick={() => setPath([...path, folder.name])}>
+                    <bdi>{shownName(folder.name)}</bdi>
+                  </Button>
+                </li>
+              ))}
+              {more !== undefined && (
+                <li>
+                  <Button variant="ghost" icon="more" busy={isBusy} onClick={more}>
+                    Look for more folders
+                  </Button>
+                </li>
+              )}
+            </ul>
+          )
+        }
+      </Loaded>
+      {leavesBucket && <p class="muted">This move enters or leaves a bucket, which changes who can read it through S3.</p>}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,112 @@
+/** Answers "What could still lose my files?". The daemon examines the pool; this file shows its points, and leads to their remedies. */
+import { useState } from 'preact/hooks';
+import { THREATS, type DoctorReport, type Point } from '../../admin/doctor/report.js';
+import { chosenPartition, control, inPartition } from '../api/client.js';
+import { Button } from '../ui/button.js';
+import { Copyable } from '../ui/copy.js';
+import { errorText, plural } from '../ui/format.js';
+import { Icon } from '../ui/icons.js';
+import { Badge, Notice, toneIcon } from '../ui/indicators.js';
+import { useLoad, type Load } from '../ui/load.js';
+import { Card } from '../ui/page.js';
+import { href } from '../ui/router.js';
+import { Loaded } from '../ui/states.js';
+import { attempt } from '../ui/toast.js';
+import { Message } from './message.js';
+
+/** An examination costs about as much as a status, and in a cluster it asks every leader. */
+const DOCTOR_EVERY_MS = 5000;
+
+const ACTIONS: Readonly<Record<NonNullable<Point['action']>, readonly [label: string, link: string]>> = {
+  disks: ['Go to the disks', href(['disks'])],
+  scrub: ['Go to the scrub', href(['disks'])],
+  'scrub-schedule': ['Schedule scrubs', href(['disks'], { schedule: '' })],
+  'snapshot-schedule': ['Schedule snapshots', href(['snapshots'], { schedule: '' })],
+  'backup-add': ['Add a backup', href(['backups'], { add: '' })],
+  backups: ['Go to the backups', href(['backups'])],
+  'alert-add': ['Add a receiver', href(['alerts'], { add: '' })],
+  alerts: ['Go to the alerts', href(['alerts'])],
+};
+
+const TONES = { open: 'warning', covered: 'good', dismissed: 'neutral' } as const;
+
+export function useDoctor(): Load<DoctorReport> {
+  return useLoad(() => control({ verb: 'doctor' }), [], DOCTOR_EVERY_MS);
+}
+
+function Item({ point, reload }: { readonly point: Point; readonly reload: () => void }) {
+  const { id, threat, state, message, command, action, partition } = point;
+  const [busy, setBusy] = useState(false);
+  const dismiss = async () => {
+    setBusy(true);
+    await attempt(() => control({ verb: 'doctor-dismiss', id, dismissed: state === 'open', partition }));
+    setBusy(false);
+    reload();
+  };
+  const [label, link] = state === 'open' && action !== null ? ACTIONS[action] : [];
+  return (
+    <li class={`tone-${TONES[state]}`} data-point={id}>
+      <Icon name={toneIcon(TONES[state])} size={18} />
+      <div>
+        <h3>
+          {THREATS[threat]} {partition !== undefined && <Badge>Partition {partition}</Badge>}
+        </h3>
+        <p class="muted break">
+          <Message text={message} />
+        </p>
+        {state === 'open' && link === undefined && command !== null && <Copyable text={command} label="Copy the command" />}
+      </div>
+      {state !== 'covered' && (
+        <div class="row">
+          {link !== undefined && (
+            <Button small href={inPartition(partition ?? chosenPartition, link)}>
+              {label}
+            </Button>
+          )}
+          <Button small variant="ghost" busy={busy} onClick={() => void dismiss()}>
+            {state === 'open' ? 'Dismiss' : 'Open again'}
+          </Button>
+        </div>
+      )}
+    </li>
+  );
+}
+
+function Points({ report, reload }: { readonly report: DoctorReport; readonly reload: () => void }) {
+  const having = (state: Point['state']) => report.points.filter((point) => point.state === state);
+  const list = (state: Point['state']) => (
+    <ul class="points" aria-label={`The ${state} points`}>
+      {having(state).map((point) => (
+        <Item key={`${point.partition} ${point.id}`} point={point} reload={reload} />
+      ))}
+    </ul>
+  );
+  const folded = (['dismissed', 'covered'] as const).filter((state) => having(state).length > 0);
+  return (
+    <>
+      {report.open > 0 && list('open')}
+      {folded.map((state) => (
+        <details key={state} class="points-folded">
+          <summary>{plural(having(state).length, `${state} point`)}</summary>
+          {list(state)}
+        </details>
+      ))}
+    </>
+  );
+}
+
+export function Doctor({ load }: { readonly load: Load<DoctorReport> }) {
+  const { data, error } = load;
+  const open = error === undefined ? data?.open : undefined;
+  const summary = open === undefined ? undefined : open === 0 ? 'No point is open.' : `${plural(open, 'point is', 'points are')} open.`;
+  return (
+    <Card title="What could still lose my files?" description={summary} flush>
+      {data !== undefined && error !== undefined && (
+        <div class="points-note">
+          <Notice tone="warning">This list may be out of date. {errorText(error)}</Notice>
+        </div>
+      )}
+      <Loaded load={load}>{(report) => <Points report={report} reload={load.reload} />}</Loaded>
+    </Card>
+  );
+}

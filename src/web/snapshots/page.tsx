@@ -1,0 +1,115 @@
+/** The Snapshots page. The Files page browses a snapshot, and restores single files and folders from it. */
+import { useState } from 'preact/hooks';
+import { taskPages } from '../../admin/paging.js';
+import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
+import { control, withConnection } from '../api/client.js';
+import { listSnapshots } from '../api/snapshots.js';
+import { NameDialog, RestoreAllDialog, SNAPSHOT_DIALOG } from '../files/change-dialogs.js';
+import { folderLink } from '../files/names.js';
+import { Button } from '../ui/button.js';
+import { confirm } from '../ui/dialog.js';
+import { formatBytes, formatTime, plural } from '../ui/format.js';
+import { Badge } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Menu } from '../ui/menu.js';
+import { Card, Page } from '../ui/page.js';
+import { usePoolStatus } from '../ui/pool-status.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { Table, type Column } from '../ui/table.js';
+import { attempt, toast } from '../ui/toast.js';
+import { ScheduleCard } from './schedule.js';
+import './snapshots.css';
+
+/** A schedule may keep thousands, and each poll of the status renders the page. */
+const SHOWN_STEP = 100;
+
+const browseLink = (snapshot: string) => folderLink([], { snapshot });
+
+function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapshot>[] {
+  const sizes = new Map(sized.map(({ name, freed_bytes: bytes }) => [name, bytes === null ? 'Unknown' : formatBytes(bytes)]));
+  return [
+    {
+      header: 'Snapshot',
+      cell: ({ name, scheduled, held_until: held }) => (
+        <div class="row">
+          <a class="break" href={browseLink(name)}>
+            {name}
+          </a>
+          {scheduled && <Badge>Scheduled</Badge>}
+          {held !== null && <Badge tone="info">Held until {formatTime(held)}</Badge>}
+        </div>
+      ),
+    },
+    { header: 'Taken', cell: ({ created_at: at }) => <span class="nowrap">{formatTime(at)}</span> },
+    { header: 'Deleting frees', align: 'right', cell: ({ name }) => sizes.get(name) ?? '…' },
+  ];
+}
+
+async function remove(name: string): Promise<void> {
+  const ofBackup = name.startsWith('backup-') ? ' If a backup has taken it, the next run of that backup must copy everything.' : '';
+  const message = `Files that only this snapshot has are then gone for good.${ofBackup}`;
+  if (!(await confirm({ title: `Delete the snapshot "${name}"?`, message, confirmLabel: 'Delete' }))) return;
+  const work = withConnection(async (request) => {
+    // The daemon frees the space without anyone watching.
+    for await (const { state } of taskPages({ request }, { verb: 'snapshot-delete', name })) if (state.deleted) return;
+  });
+  await attempt(() => work, `The snapshot "${name}" was deleted.`);
+}
+
+export function SnapshotsPage() {
+  const state = usePoolStatus().data?.snapshots;
+  const [round, setRound] = useState(0);
+  const [shown, setShown] = useState(SHOWN_STEP);
+  const [isTaking, setTaking] = useState(false);
+  const [restored, setRestored] = useState<string | undefined>(undefined);
+  const list = useLoad(() => listSnapshots(false), [round, state?.count]);
+  const sized = useLoad((signal) => listSnapshots(true, signal), [round, state?.count]);
+  const reload = () => setRound((last) => last + 1);
+  const take = async (name: string) => {
+    toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: name || undefined })).name}" was taken.`);
+    reload();
+  };
+  const actions = ({ name, held_until: held }: ListedSnapshot) => (
+    <>
+      <Button small label={`Browse ${name}`} href={browseLink(name)}>
+        Browse
+      </Button>
+      <Menu
+        label={`Actions for ${name}`}
+        items={[
+          { label: 'Restore everything', icon: 'history', onSelect: () => setRestored(name) },
+          held === null && { label: 'Delete', icon: 'trash', danger: true, onSelect: () => void remove(name).then(reload) },
+        ]}
+      />
+    </>
+  );
+  const empty = (
+    <Empty icon="history" title="There are no snapshots">
+      A snapshot keeps all files as they are now, and needs space only for what changes later.
+    </Empty>
+  );
+  const takeButton = (
+    <Button variant="primary" icon="plus" onClick={() => setTaking(true)}>
+      Take a snapshot
+    </Button>
+  );
+  return (
+    <Page
+      title="Snapshots"
+      description={state && `The pool has ${plural(state.count, 'snapshot')}, and ${formatBytes(state.bytes)} that only snapshots hold.`}
+      actions={takeButton}
+    >
+      <ScheduleCard />
+      <Card flush>
+        <Loaded load={list}>
+          {(all) => (
+            <Table label="Snapshots" columns={columnsWith(sized.data)} rows={all.slice(0, shown)} rowKey={({ name }) => name} {...{ actions, empty }} />
+          )}
+        </Loaded>
+      </Card>
+      {(list.data?.length ?? 0) > shown && <Button onClick={() => setShown(shown + SHOWN_STEP)}>Show older snapshots</Button>}
+      {isTaking && <NameDialog {...SNAPSHOT_DIALOG} onSubmit={take} onClose={() => setTaking(false)} />}
+      {restored !== undefined && <RestoreAllDialog snapshot={restored} onClose={() => setRestored(undefined)} />}
+    </Page>
+  );
+}
