@@ -36,7 +36,13 @@ const PAGES: readonly PageEntry[] = [
     load: async () => (await import('./snapshots/page.js')).SnapshotsPage,
   },
 
-  { id: 'backups', label: 'Backups', icon: 'archive', ofPartition: true, load: async () => (await import('./backups/page.js')).BackupsPage },
+  {
+    id: 'backups',
+    label: 'Backups',
+    icon: 'archive',
+    ofPartition: true,
+    load: async () => (await import('./backups/page.js')).BackupsPage,
+  },
 
   { id: 'alerts', label: 'Alerts', icon: 'bell', load: async () => (await import('./alerts/page.js')).AlertsPage },
 

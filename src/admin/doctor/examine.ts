@@ -14,7 +14,8 @@ import type { StatusReport } from '../../monitoring/api/status-report.js';
 import { survivalSentence } from '../../monitoring/api/survival-text.js';
 import { SCRUB_OVERDUE_SECONDS } from '../../monitoring/events/limits.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
-import type { Point, Threat } from './report.js';
+import type { Point } from './report.js';
+import type { Threat } from './threats.js';
 
 export interface Evidence {
   readonly status: StatusReport;

@@ -1,17 +1,7 @@
-/** The answer of `ostraka doctor`. The field names are stable. The console shares this file, so it needs nothing of Node. */
+/** The answer of `ostraka doctor`. The field names are stable. */
 import * as v from 'valibot';
 import { about, count, text, type Infer } from '../../base/data/schemas.js';
-
-/** The ways to lose files, in the order in which they are shown. */
-export const THREATS = {
-  disk: 'A disk fails',
-  deletion: 'Files are deleted by mistake',
-  ransomware: 'Ransomware or an intruder',
-  fire: 'Fire or theft',
-  key: 'A key is lost',
-  silence: 'Nobody hears of a fault',
-} as const;
-export type Threat = keyof typeof THREATS;
+import { type Threat, THREATS } from './threats.js';
 
 const actionSchema = v.picklist(['disks', 'scrub', 'scrub-schedule', 'snapshot-schedule', 'backup-add', 'backups', 'alert-add', 'alerts']);
 

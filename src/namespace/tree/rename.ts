@@ -72,23 +72,21 @@ export class Renames {
 
   /** Works like `rename`, within the caller's transaction and for names that the caller has checked. */
   renameIn(change: MetadataTransaction, from: Side, to: Side, flags: RenameFlags, now: Time): Awaitable<readonly Ino[]> {
-    return (
-      when(this.#entries(change, from, to, flags), (entries) => {
-        const { source, replaced, moved } = entries;
-        // If both names belong to one file, POSIX requires that nothing happens.
-        if (replaced?.ino === source.ino) return [];
-        const outside = isDirectory(moved.mode) ? this.#checkOutside(change, moved, to.parent) : undefined;
-        const other = flags.exchange ? replaced : undefined;
-        const done = when(outside, () =>
-          other === undefined ? this.#move(change, from, to, entries, now) : this.#exchange(change, from, to, entries, other, now),
-        );
-        return when(done, () => {
-          if (from.parent === to.parent) return [];
-          const both = other === undefined ? [source] : [source, other];
-          return both.filter(({ type }) => type === S_IFDIR).map(({ ino }) => ino);
-        });
-      })
-    );
+    return when(this.#entries(change, from, to, flags), (entries) => {
+      const { source, replaced, moved } = entries;
+      // If both names belong to one file, POSIX requires that nothing happens.
+      if (replaced?.ino === source.ino) return [];
+      const outside = isDirectory(moved.mode) ? this.#checkOutside(change, moved, to.parent) : undefined;
+      const other = flags.exchange ? replaced : undefined;
+      const done = when(outside, () =>
+        other === undefined ? this.#move(change, from, to, entries, now) : this.#exchange(change, from, to, entries, other, now),
+      );
+      return when(done, () => {
+        if (from.parent === to.parent) return [];
+        const both = other === undefined ? [source] : [source, other];
+        return both.filter(({ type }) => type === S_IFDIR).map(({ ino }) => ino);
+      });
+    });
   }
 
   #entries(change: MetadataTransaction, from: Side, to: Side, flags: RenameFlags): Awaitable<Entries> {

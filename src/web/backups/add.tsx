@@ -26,7 +26,8 @@ const INTERVALS = [
   { value: '604800', label: 'Every week' },
   { value: '', label: 'Only on request' },
 ] as const;
-const KEEPS = { month: { hourly: 24, daily: 30 }, year: { hourly: 24, daily: 30, monthly: 12 }, all: undefined };
+const MONTH = { hourly: 24, daily: 30, weekly: 0, monthly: 0, yearly: 0 };
+const KEEPS = { month: MONTH, year: { ...MONTH, monthly: 12 }, all: undefined };
 const KEEP_OPTIONS = [
   { value: 'month', label: '24 hours and 30 days' },
   { value: 'year', label: '24 hours, 30 days, 12 months' },
@@ -54,7 +55,18 @@ function requestOf(form: Form['form']): Request {
   const { name, kind, path, id, secret } = form;
   const credentials = kind === 's3' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
   const [every, keep, accounts] = [Number(form.every) || undefined, KEEPS[form.keep], form.accounts && kind !== 'ssh'];
-  return { verb: 'backup-add', name: name.trim(), address: addressOf(form), credentials, path, every, keep, accounts };
+  return {
+    verb: 'backup-add',
+    name: name.trim(),
+    address: addressOf(form),
+    credentials,
+    path,
+    every,
+    keep,
+    accounts,
+    expireOthers: false,
+    replace: false,
+  };
 }
 
 function Destination({ form: { kind }, field }: Form) {
@@ -89,19 +101,25 @@ interface KeyProps {
   readonly onClose: () => void;
 }
 
-function NewKeyDialog({ request, add, onClose }: KeyProps) {
-  const [key] = useState(newKey);
+function NewKeyDialog({ request, add, onClose, secret: key }: KeyProps & { readonly secret: string }) {
   const { form, field } = useForm({ encrypts: true, isSaved: false });
   // Without encryption, the destination must not get the secrets of the S3 users.
   const submit = () => add(form.encrypts ? { ...request, secret: key } : { ...request, secret: null, accounts: false });
   return (
-    <FormDialog wide title="Save the key" submitLabel="Add the backup" disabled={form.encrypts && !form.isSaved} onSubmit={submit} onClose={onClose}>
+    <FormDialog
+      wide
+      title="Save the key"
+      submitLabel="Add the backup"
+      disabled={form.encrypts && !form.isSaved}
+      onSubmit={submit}
+      onClose={onClose}
+    >
       <Checkbox label="Encrypt the backup" {...field('encrypts')} />
       {form.encrypts ? (
         <>
           <Notice tone="warning">
-            <strong>This key is shown only now.</strong> If this machine is lost, nothing can be restored without it. Keep it elsewhere, such
-            as in a password manager.
+            <strong>This key is shown only now.</strong> If this machine is lost, nothing can be restored without it. Keep it elsewhere,
+            such as in a password manager.
           </Notice>
           <Copyable text={key} label="Copy the key" />
           <div class="row">
@@ -125,7 +143,15 @@ function AttachDialog({ request, add, onClose, isEncrypted }: KeyProps & { reado
     <FormDialog wide title="This address holds a backup" submitLabel="Attach the backup" onSubmit={submit} onClose={onClose}>
       <p>Its points in time stay, and you can restore them. Later runs add this pool's files as new points.</p>
       {isEncrypted ? (
-        <TextArea label="Key or passphrase" hint="Paste the content of the key file." required mono rows={2} value={key} onChange={setKey} />
+        <TextArea
+          label="Key or passphrase"
+          hint="Paste the content of the key file."
+          required
+          mono
+          rows={2}
+          value={key}
+          onChange={setKey}
+        />
       ) : (
         <Notice tone="warning">It is not encrypted, so it will not hold the S3 users and keys.</Notice>
       )}
@@ -141,6 +167,8 @@ interface AddProps {
 export function AddDialog({ onAdded, onClose }: AddProps) {
   const { form, field } = useForm(NEW_BACKUP);
   const [next, setNext] = useState<{ readonly request: Request; readonly found: Found } | undefined>(undefined);
+  /** A key that was saved stays valid if the operator goes back to correct the form. */
+  const [key] = useState(newKey);
   /** The first dialog closes for the second, which leads back to it unless it has added the backup. */
   const continues = useRef(false);
   const add = async (request: Request) => {
@@ -158,7 +186,7 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
     continues.current = false;
     setNext(undefined);
   };
-  if (next?.found === 'nothing') return <NewKeyDialog request={next.request} add={add} onClose={back} />;
+  if (next?.found === 'nothing') return <NewKeyDialog secret={key} request={next.request} add={add} onClose={back} />;
   if (next !== undefined) return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={add} onClose={back} />;
   return (
     <FormDialog

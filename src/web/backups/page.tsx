@@ -23,13 +23,13 @@ import { start, transfers } from './transfers.js';
 async function remove({ name, target }: BackupReport): Promise<void> {
   const message = (
     <span class="break">
-      The pool stops copying, and forgets the key and the credentials. What is at {target} stays, but an encrypted backup then opens only with
-      your copy of its key.
+      The pool stops copying, and forgets the key and the credentials. What is at {target} stays, but an encrypted backup then opens only
+      with your copy of its key.
     </span>
   );
   if (!(await confirm({ title: `Remove the backup "${name}"?`, message, confirmLabel: 'Remove', typed: name }))) return;
   await attempt(async () => {
-    const { snapshots_left: left } = await control({ verb: 'backup-remove', name });
+    const { snapshots_left: left } = await control({ verb: 'backup-remove', name, keepSnapshots: false });
     toast(`The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`);
   });
 }
@@ -55,8 +55,12 @@ function BackupList() {
         <Menu
           label={`Actions for ${name}`}
           items={[
-            { label: 'Run now', icon: 'play', onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name }) },
-            { label: 'Check', icon: 'shield', onSelect: () => void start(`Check of "${name}"`, { verb: 'backup-check', name }) },
+            { label: 'Run now', icon: 'play', onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name, force: false }) },
+            {
+              label: 'Check',
+              icon: 'shield',
+              onSelect: () => void start(`Check of "${name}"`, { verb: 'backup-check', name, latest: false, quick: false }),
+            },
             { label: 'Recovery sheet', icon: 'text', onSelect: () => setSheet({ name }) },
             { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove(backup).then(status.reload) },
           ]}

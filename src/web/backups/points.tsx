@@ -42,7 +42,7 @@ function RestoreDialog({ name, point, onClose }: { readonly name: string; readon
   const [path, setPath] = useState('/');
   const [into, setInto] = useState(`/restored-${name}-${point.point}`);
   const restore = () => {
-    void start(`Restore from "${name}" into ${into}`, { verb: 'backup-restore', name, point: point.point, path, into });
+    void start(`Restore from "${name}" into ${into}`, { verb: 'backup-restore', name, point: point.point, path, into, accounts: false });
     window.scrollTo(0, 0);
   };
   return (
@@ -56,7 +56,14 @@ function RestoreDialog({ name, point, onClose }: { readonly name: string; readon
         value={path}
         onChange={setPath}
       />
-      <TextField label="Restore into" hint="A new or empty folder of the pool. Nothing is replaced." required mono value={into} onChange={setInto} />
+      <TextField
+        label="Restore into"
+        hint="A new or empty folder of the pool. Nothing is replaced."
+        required
+        mono
+        value={into}
+        onChange={setInto}
+      />
     </FormDialog>
   );
 }
@@ -86,7 +93,13 @@ export function PointsPage({ name }: { readonly name: string }) {
       <Card title="Points in time" flush>
         <Loaded load={load}>
           {(all) => (
-            <Table label="Points" columns={columnsFor(status?.id)} rows={all.slice(0, shown)} rowKey={({ point }) => point} {...{ actions, empty }} />
+            <Table
+              label="Points"
+              columns={columnsFor(status?.pool_id)}
+              rows={all.slice(0, shown)}
+              rowKey={({ point }) => point}
+              {...{ actions, empty }}
+            />
           )}
         </Loaded>
       </Card>

@@ -11,7 +11,9 @@ function Running({ transfer: { title, progress, stopper } }: { readonly transfer
   return (
     <>
       <Progress label={title} value={progress?.fraction ?? null} />
-      <p>{progress === undefined ? 'It is starting.' : sentence(`it is ${progressText(progress)}`)} Closing or reloading this tab stops it.</p>
+      <p>
+        {progress === undefined ? 'It is starting.' : sentence(`it is ${progressText(progress)}`)} Closing or reloading this tab stops it.
+      </p>
       <div class="row">
         <Button small onClick={() => stopper.abort()}>
           Stop
@@ -53,7 +55,11 @@ export function TransferList() {
         <Notice key={transfer.title} tone={transfer.result?.tone}>
           <section class="transfer" aria-label={transfer.title}>
             <strong>{transfer.title}</strong>
-            {transfer.result === undefined ? <Running transfer={transfer} /> : <Ended result={transfer.result} onClose={() => forget(transfer)} />}
+            {transfer.result === undefined ? (
+              <Running transfer={transfer} />
+            ) : (
+              <Ended result={transfer.result} onClose={() => forget(transfer)} />
+            )}
           </section>
         </Notice>
       ))}

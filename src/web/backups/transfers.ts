@@ -30,7 +30,7 @@ export interface Transfer {
 
 type Request = ControlRequest<'backup-run' | 'backup-check' | 'backup-restore'>;
 
-/** The operator closes each finished one, or starts another with the same title. */
+/** A new transfer displaces the successes, and the one with its title. Other outcomes stay until the operator closes them. */
 export const transfers = new Store<readonly Transfer[]>([]);
 
 window.addEventListener('beforeunload', (event) => {
@@ -43,7 +43,11 @@ function missing({ count, paths }: Incomplete): string[] {
 
 function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): Result {
   if (incomplete === undefined)
-    return { tone: notes.length > 0 ? 'warning' : 'good', message: `The backup has the state of ${formatTime(at)}. It sent ${formatBytes(sent)}.`, details: notes };
+    return {
+      tone: notes.length > 0 ? 'warning' : 'good',
+      message: `The backup has the state of ${formatTime(at)}. It sent ${formatBytes(sent)}.`,
+      details: notes,
+    };
   const message = `The copy is incomplete, because the pool could not read ${plural(incomplete.count, 'file')} whole. All others are copied.`;
   return { tone: 'danger', message, details: [...missing(incomplete), ...notes] };
 }
@@ -51,7 +55,9 @@ function runResult({ at, sent_bytes: sent, incomplete, notes }: RunResult): Resu
 function checkResult({ points, read_bytes: bytes, problems, damaged_points: damaged = [], notes = [], ...rest }: CheckResult): Result {
   const repaired = rest.repaired_objects ? ` It repaired ${plural(rest.repaired_objects, 'object')}.` : '';
   const work = `The check covered ${plural(points, 'point')} and read ${formatBytes(bytes)}.${repaired}`;
-  const files = damaged.flatMap(({ point, incomplete }) => (incomplete ? missing(incomplete).map((path) => `Point ${point}: ${path}`) : []));
+  const files = damaged.flatMap(({ point, incomplete }) =>
+    incomplete ? missing(incomplete).map((path) => `Point ${point}: ${path}`) : [],
+  );
   const details = [...problems, ...files, ...notes];
   if (problems.length > 0) return { tone: 'danger', message: `The backup has ${plural(problems.length, 'problem')}. ${work}`, details };
   if (points === 0) return { tone: 'warning', message: 'The backup has no point in time yet, so nothing was checked.', details };
@@ -60,7 +66,12 @@ function checkResult({ points, read_bytes: bytes, problems, damaged_points: dama
 
 function restoreResult({ into, state_at: at, incomplete, notes }: ReceiveResult): Result {
   if (incomplete === undefined)
-    return { tone: notes.length > 0 ? 'warning' : 'good', message: `The state of ${formatTime(at)} was restored into ${into}.`, details: notes, into };
+    return {
+      tone: notes.length > 0 ? 'warning' : 'good',
+      message: `The state of ${formatTime(at)} was restored into ${into}.`,
+      details: notes,
+      into,
+    };
   const message = `The restore is incomplete, because the backup lacks data of ${plural(incomplete.count, 'file')}. All others are in ${into}.`;
   return { tone: 'danger', message, details: [...missing(incomplete), ...notes], into };
 }
@@ -84,11 +95,12 @@ export async function start(title: string, request: Request): Promise<void> {
   const earlier = transfers.value.find((each) => each.title === title);
   if (earlier !== undefined && earlier.result === undefined) return;
   const transfer: Transfer = { title, stopper: new AbortController() };
-  transfers.set([transfer, ...transfers.value.filter((each) => each !== earlier)]);
+  transfers.set([transfer, ...transfers.value.filter((each) => each !== earlier && each.result?.tone !== 'good')]);
   const result = await withConnection(async (control): Promise<Result> => {
     let page = await control(request);
     while (page.outcome === null) {
-      if (transfer.stopper.signal.aborted) return { tone: 'warning', message: 'You have stopped it. Start it again to complete it.', details: [] };
+      if (transfer.stopper.signal.aborted)
+        return { tone: 'warning', message: 'You have stopped it. Start it again to complete it.', details: [] };
       update(transfer, { progress: page.progress });
       page = await control({ verb: 'backup-more', incomplete: true });
     }

@@ -23,7 +23,15 @@ function ScheduleDialog({ days, onClose }: { readonly days: number; readonly onC
   return (
     <FormDialog title="Schedule scrubs" submitLabel="Save" onSubmit={save} onClose={onClose}>
       <p>A scrub finds damage while it can still be repaired. It reads all data, and the pool stays in use.</p>
-      <TextField label="Days between scrubs" type="number" min={0} required hint="0 turns the schedule off." value={text} onChange={setText} />
+      <TextField
+        label="Days between scrubs"
+        type="number"
+        min={0}
+        required
+        hint="0 turns the schedule off."
+        value={text}
+        onChange={setText}
+      />
     </FormDialog>
   );
 }

@@ -20,7 +20,7 @@ async function rename({ source, item, onChanged }: DialogProps, to: Path, done: 
     toast(done);
   } catch (error) {
     if (hasCode(error, 'EEXIST')) throw new Error(`${shownPath(to)} exists already. Nothing was changed.`, { cause: error });
-    if (hasCode(error, 'EXDEV')) throw new Error(`${errorText(error)} Move smaller parts, or use "mv" on the mount.`, { cause: error });
+    if (hasCode(error, 'EXDEV')) throw new Error(`${errorText(error)} Use "mv" on the mount, which copies it instead.`, { cause: error });
     throw error;
   } finally {
     onChanged();

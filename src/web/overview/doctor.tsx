@@ -1,6 +1,7 @@
 /** Answers "What could still lose my files?". The daemon examines the pool; this file shows its points, and leads to their remedies. */
 import { useState } from 'preact/hooks';
-import { THREATS, type DoctorReport, type Point } from '../../admin/doctor/report.js';
+import type { DoctorReport, Point } from '../../admin/doctor/report.js';
+import { THREATS } from '../../admin/doctor/threats.js';
 import { chosenPartition, control, inPartition } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';

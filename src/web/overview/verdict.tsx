@@ -118,7 +118,12 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
     };
   const present = status.disks.filter((disk) => disk.present).length;
   const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
-  const rest = open === undefined ? '' : open === 0 ? ', and there is nothing to do' : `, but ${plural(open, 'open point')} below could still lose files`;
+  const rest =
+    open === undefined
+      ? ''
+      : open === 0
+        ? ', and there is nothing to do'
+        : `, but ${plural(open, 'open point')} below could still lose files`;
   return { headline: 'The pool is healthy.', remedy: `${disks} working${rest}.`, onDisksPage: false };
 }
 

@@ -41,7 +41,7 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
       ),
     },
     { header: 'Taken', cell: ({ created_at: at }) => <span class="nowrap">{formatTime(at)}</span> },
-    { header: 'Deleting frees', align: 'right', cell: ({ name }) => sizes.get(name) ?? '…' },
+    { header: 'Would free', align: 'right', cell: ({ name }) => sizes.get(name) ?? '…' },
   ];
 }
 
@@ -103,7 +103,13 @@ export function SnapshotsPage() {
       <Card flush>
         <Loaded load={list}>
           {(all) => (
-            <Table label="Snapshots" columns={columnsWith(sized.data)} rows={all.slice(0, shown)} rowKey={({ name }) => name} {...{ actions, empty }} />
+            <Table
+              label="Snapshots"
+              columns={columnsWith(sized.data)}
+              rows={all.slice(0, shown)}
+              rowKey={({ name }) => name}
+              {...{ actions, empty }}
+            />
           )}
         </Loaded>
       </Card>

@@ -12,7 +12,13 @@ import { href, useRouteFlag } from '../ui/router.js';
 import { Loaded } from '../ui/states.js';
 import { toast } from '../ui/toast.js';
 
-const LABELS: Readonly<Record<Period, string>> = { hourly: 'Hourly', daily: 'Daily', weekly: 'Weekly', monthly: 'Monthly', yearly: 'Yearly' };
+const LABELS: Readonly<Record<Period, string>> = {
+  hourly: 'Hourly',
+  daily: 'Daily',
+  weekly: 'Weekly',
+  monthly: 'Monthly',
+  yearly: 'Yearly',
+};
 const PERIODS = Object.keys(LABELS) as Period[];
 const SUGGESTED: Schedule = { hourly: 24, daily: 30, weekly: 0, monthly: 12, yearly: 0 };
 /** A round of the schedule may fail at any time. */
@@ -53,8 +59,8 @@ export function ScheduleCard() {
   const [isOpen, close] = useRouteFlag('schedule');
   const load = useLoad(() => control({ verb: 'snapshot-schedule' }), [isOpen], SCHEDULE_EVERY_MS);
   const change = (
-    <Button icon="clock" href={href(['snapshots'], { schedule: '' })}>
-      Change the schedule
+    <Button icon="clock" label="Change the schedule" href={href(['snapshots'], { schedule: '' })}>
+      Change
     </Button>
   );
   return (

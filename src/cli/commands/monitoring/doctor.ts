@@ -1,5 +1,6 @@
 /** `ostraka doctor`: shows what could still lose a pool's files, and what to do about it. */
-import { THREATS, type DoctorReport, type Point } from '../../../admin/doctor/report.js';
+import type { DoctorReport, Point } from '../../../admin/doctor/report.js';
+import { THREATS } from '../../../admin/doctor/threats.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { remoteCommand } from '../../shared/command.js';

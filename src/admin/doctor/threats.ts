@@ -1,0 +1,12 @@
+/** Names the ways to lose files. The console shares this file, so it needs nothing of Node. */
+
+/** In the order in which they are shown. */
+export const THREATS = {
+  disk: 'A disk fails',
+  deletion: 'Files are deleted by mistake',
+  ransomware: 'Ransomware or an intruder',
+  fire: 'Fire or theft',
+  key: 'A key is lost',
+  silence: 'Nobody hears of a fault',
+} as const;
+export type Threat = keyof typeof THREATS;
