@@ -63,6 +63,14 @@ export class FilesClient {
     await this.call('POST', 'finish', { id });
   }
 
+  async rename(path: string, to: string): Promise<void> {
+    await this.call('POST', 'rename', { path, to, ino: (await this.entry(path)).ino ?? 0 });
+  }
+
+  async archive(path: string, more: Query = {}, headers = {}): Promise<Buffer> {
+    return Buffer.from(await (await this.send('GET', 'files/archive', { path, ...more }, undefined, headers)).arrayBuffer());
+  }
+
   /** Returns the number of entries that each request has removed. */
   async remove(path: string): Promise<number[]> {
     const { ino = 0 } = await this.entry(path);

@@ -12,7 +12,7 @@ await writeFile(pool.at('file'), 'content');
 await t.test("a user's session reaches no file route, although the user is an admin", async (t) => {
   const user = await FilesClient.signIn(pool, { access_key: s3.credentials.accessKeyId, secret_key: s3.credentials.secretAccessKey });
   const routes = ['GET list', 'GET tags', 'GET content', 'GET version', 'POST upload', 'PUT upload', 'DELETE upload'];
-  for (const route of [...routes, 'POST finish', 'POST directory', 'DELETE entry']) {
+  for (const route of [...routes, 'POST finish', 'POST directory', 'DELETE entry', 'POST rename', 'GET archive', 'GET archive-check']) {
     const [method = '', name = ''] = route.split(' ');
     await t.rejects(user.call(method, name, { path: 'file' }), { code: 'EACCES' }, route);
   }
@@ -30,5 +30,6 @@ for (const options of [
     await t.rejects(files.begin('new', 1), { code: 'EROFS' });
     await t.rejects(files.call('POST', 'directory', { path: 'new' }), { code: 'EROFS' });
     await t.rejects(files.remove('file'), { code: 'EROFS' });
+    await t.rejects(files.rename('file', 'new'), { code: 'EROFS' });
     t.same(await readdir(pool.mountpoint), ['file']);
   });
