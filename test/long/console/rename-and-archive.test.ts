@@ -133,7 +133,8 @@ await t.test('a file that cannot be read breaks the download', async (t) => {
   for (const disk of pool.disks) await run('sh', ['-c', 'find segments -type f -size +1M -exec truncate -s 4096 {} +'], { cwd: disk });
   await pool.mount();
   files = await FilesClient.signIn(pool);
-  await t.rejects(files.read('lost/b'), { code: 'EIO' });
-  await t.rejects(files.archive('lost'));
+  await t.rejects(readFile(pool.at('lost/b')), { code: 'EIO' });
+  const response = await files.send('GET', 'files/archive', { path: 'lost' });
+  await t.rejects(response.arrayBuffer(), { message: 'terminated' });
   t.equal((await files.read('lost/a')).toString(), 'small enough for the index', 'the daemon still serves');
 });
