@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, refuse } from '../../base/errors.js';
 import type { DerivedKey, KeyQuestion, KeyReply } from './key-thread.js';
 
 /** A derivation needs 64 MiB or more, so only one runs at a time. */
@@ -18,6 +18,7 @@ export function deriveKey(workerData: KeyQuestion, signal: AbortSignal): Promise
       const [reply] = (await once(worker, 'message', { signal })) as [KeyReply];
       return 'error' in reply ? refuse(reply.error.code, reply.error.message, reply.error.hint) : reply;
     } catch (thrown) {
+      crashOnBug(thrown);
       throw asOperatingError(signal.aborted ? signal.reason : thrown);
     } finally {
       await worker.terminate();

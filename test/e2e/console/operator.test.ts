@@ -52,7 +52,7 @@ async function replacesDisk(t: Test, { pool }: ConsoleRig, page: Page): Promise<
   await health(page, 'Degraded');
   await page.getByText('1 more disk', { exact: true }).waitFor();
   await review(t, page, 'overview-degraded');
-  await page.getByRole('link', { name: 'Go to the disks' }).click();
+  await page.getByRole('region', { name: 'Health' }).getByRole('link', { name: 'Go to the disks' }).click();
   const replace = page.getByRole('button', { name: `Replace disk ${pulled.number}` });
   await replace.waitFor();
   await review(t, page, 'disks-degraded');
