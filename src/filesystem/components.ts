@@ -1,5 +1,4 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
-import { when, type Awaitable } from '../base/async/awaitable.js';
 import type { CoreParts } from '../namespace/inodes/core-parts.js';
 import { Supervisor } from '../base/tasks/supervisor.js';
 import { Activity } from '../namespace/api/activity.js';
@@ -95,8 +94,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
   const files = new Files({ index, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
-  const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
-  const activity = new Activity(clock);
+  const [xattrs, activity] = [new Xattrs(metadataStore, activeInodes, fileClock), new Activity(clock)];
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs, uploadMemoryBytes: budget.bytesMax };
   const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });
@@ -111,13 +109,12 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const classes = new PoolClasses({ ...rewriting, changes: objects.changes, stopped });
   const loans = new PoolLoans({ ...rewriting, changes, classes, log, stopped, checkWritable, readOnly: options.readOnly });
   const renames = new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock);
-  const beforeMove = (ino: number): Awaitable<void> => when(lockedFiles.checkMove(ino), () => files.commitInode(ino));
   return {
     objects,
     outbox,
     snapshots,
     mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, windows, checkWritable }),
-    paths: new PoolPaths({ ...objects.contentOptions, changes, directories, renames, beforeMove, snapshots, checkWritable }),
+    paths: new PoolPaths({ ...objects.contentOptions, changes, directories, renames, files, lockedFiles, snapshots, checkWritable }),
     classes,
     dedup: new PoolDedup({ ...rewriting, windows }),
     loans,

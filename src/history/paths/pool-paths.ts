@@ -3,7 +3,6 @@
  * store's change feed. The lock guard, the quotas and `objects/mount-versions.ts` judge each of these transactions.
  */
 import { must } from '../../base/assert.js';
-import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { classOf } from '../../index/schema/class-rows.js';
@@ -16,6 +15,8 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket, Draft, Metadata, Owner } from '../../namespace/api/object-store.js';
 import type { FileReader, Path, PathListing, PathListOptions, PathStore } from '../../namespace/api/path-store.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { Files } from '../../namespace/files/files.js';
+import type { LockedFiles } from '../../namespace/files/locked-files.js';
 import { ContentDraft, sealed, type DraftOptions } from '../../objects/content-draft.js';
 import { walk, type TreeReader, type Walk } from '../../objects/key-lookup.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
@@ -39,8 +40,8 @@ export type PoolPathsOptions = DraftOptions &
     readonly changes: ObjectChanges;
     readonly directories: Directories;
     readonly renames: Renames;
-    /** Refuses a locked file, and commits what the mount has written to it. */
-    readonly beforeMove: (ino: Ino) => Awaitable<void>;
+    readonly files: Pick<Files, 'commitInode'>;
+    readonly lockedFiles: Pick<LockedFiles, 'checkMove'>;
     /** @throws OperatingError EROFS */
     readonly checkWritable: () => void;
   };
@@ -206,7 +207,9 @@ export class PoolPaths implements PathStore {
       return { parent: (await resolve(tree, from.slice(0, -1))).ino, name: lastOf(from) };
     };
     const before = await source(metadataStore);
-    await this.options.beforeMove(ino);
+    await this.options.lockedFiles.checkMove(ino);
+    // A reader of the new name must find what the mount has written so far.
+    await this.options.files.commitInode(ino);
     if (metadataStore.hasLocks) await renames.search(before);
     await changes.run(async (change, now) => {
       const { parents, entry: found } = await walkTo(change, to);
