@@ -127,14 +127,15 @@ await t.test('a file above 4 GiB needs little memory, and abandoned downloads fr
 });
 
 await t.test('a file that cannot be read breaks the download', async (t) => {
-  await files.upload('lost/a', 'small enough for the index');
   await files.upload('lost/b', big);
   await pool.unmount();
   for (const disk of pool.disks) await run('sh', ['-c', 'find segments -type f -size +1M -exec truncate -s 4096 {} +'], { cwd: disk });
   await pool.mount();
   files = await FilesClient.signIn(pool);
   await t.rejects(readFile(pool.at('lost/b')), { code: 'EIO' });
+  // A large file comes first, so that the response has begun when the damage is met.
+  await files.upload('lost/a', big);
   const response = await files.send('GET', 'files/archive', { path: 'lost' });
   await t.rejects(response.arrayBuffer(), { message: 'terminated' });
-  t.equal((await files.read('lost/a')).toString(), 'small enough for the index', 'the daemon still serves');
+  t.ok((await files.read('lost/a')).equals(big), 'the daemon still serves');
 });
