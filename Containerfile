@@ -29,7 +29,8 @@ RUN useradd --uid 1000 --user-group --no-create-home --home-dir /nonexistent --s
 ENV OSTRAKA_LISTEN=:9000 \
   OSTRAKA_CONSOLE=:9001 \
   OSTRAKA_CONFIG_DIR=/dev/shm/ostraka/config \
-  OSTRAKA_RUN_DIR=/dev/shm/ostraka/run
+  OSTRAKA_RUN_DIR=/dev/shm/ostraka/run \
+  container=oci
 USER 1000:1000
 EXPOSE 9000 9001
 HEALTHCHECK --interval=30s --timeout=20s --start-period=5m CMD ["ostraka", "server-health"]

@@ -2701,6 +2701,8 @@ export interface Operations {
           wrapped: string;
         }>;
       };
+      /** The text of the key, in place of `key` and `header`, or null for no encryption. The daemon opens or creates the repository. */
+      secret?: string | null;
       /** A path from the root of the pool. The default is "/". */
       path?: string;
       /** In seconds. Without it, the backup runs only on request. */
@@ -2828,6 +2830,8 @@ export interface Operations {
         name: string;
         value: string | null;
       }>;
+      /** The recovery sheet, as the command prints it. */
+      sheet?: string;
     };
   };
   /** Replace the key that opens a backup's repository. */
