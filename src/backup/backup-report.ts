@@ -34,6 +34,7 @@ export const riskSchema = v.object({ certain: about('False if the setting cannot
 
 export const backupReportSchema = v.object({
   name: text,
+  cluster_target: about('The address of the backup of the whole cluster, if this is a part of one.', v.optional(text)),
   target: about('A directory, or an ssh:// or s3:// address. It holds no secret.', text),
   path: about('The directory that is copied, from the root of the pool.', text),
   every_seconds: about('It is null for a backup that runs only on request.', v.nullable(count)),

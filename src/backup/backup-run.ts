@@ -19,6 +19,7 @@ import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Delivery, Destination } from './destination.js';
 import { Verification } from './verification.js';
+import { watchOwnership } from './whole/part-record.js';
 
 /** An interrupted transfer that does not fit is dropped once the present files need less than this share of its room. */
 const SMALLER_SHARE = 0.9;
@@ -30,6 +31,7 @@ export class BackupRun {
   readonly #verification: Verification;
   #expired = 0;
   #repaired = 0;
+  #mapMark: string | undefined;
 
   constructor(
     private readonly site: Site,
@@ -96,7 +98,14 @@ export class BackupRun {
     for (const { message } of risks) this.#notes.add(message);
     const lastFailure = damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
     await this.#verification.update({ lastFailure, checkFailed: undefined });
-    const copied = { snapshot: name, at: created.seconds, sent_bytes: this.destination.sentBytes, is_full: isFull, resumed };
+    const copied = {
+      snapshot: name,
+      at: created.seconds,
+      sent_bytes: this.destination.sentBytes,
+      is_full: isFull,
+      resumed,
+      bucket_map: this.#mapMark,
+    };
     return { ...copied, ...lacks, expired_points: this.#expired, repaired_objects: this.#repaired, notes: [...this.#notes] };
   }
 
@@ -155,17 +164,19 @@ export class BackupRun {
 
   /** The snapshot does not belong to the snapshot schedule, which therefore never deletes it. */
   async #takeSnapshot(): Promise<Snapshot> {
-    const { snapshots } = this.site.pool.namespace;
+    const [{ snapshots }, { cluster }] = [this.site.pool.namespace, this.site];
     const prefix = `backup-${this.backup.name}-`;
     const name = prefix + timeName(this.site.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
     const earlier = this.#own;
     this.work.signal.throwIfAborted();
     await this.#record([...earlier, { name }]);
+    const [revision, ownership] = [await cluster?.mapRevision().catch(ignoreFailure), watchOwnership(this.site)];
     const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
       throw thrown;
     });
-    await this.#record([...earlier, { name, id: snapshot.id }]);
+    await this.#record([...earlier, { name, id: snapshot.id, owned: cluster && ownership() }]);
+    this.#mapMark = cluster && `${revision}-${await cluster.mapRevision().catch(ignoreFailure)}`;
     return snapshot;
   }
 
@@ -199,7 +210,7 @@ export class BackupRun {
     const delivery: Delivery = {
       ...{ transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers },
       accounts: backup.accounts ? await this.#accounts() : undefined,
-      definitions: await definitionsFor(site, backup, snapshot, this.#notes),
+      definitions: await definitionsFor(site, this.backup, snapshot, this.#notes),
       keep: keepsAll ? undefined : backup.keep,
     };
     const sentBefore = destination.sentBytes;
@@ -267,7 +278,8 @@ export async function dropOwnSnapshots(
   kept: readonly (Snapshot | undefined)[],
 ): Promise<Backup['snapshots']> {
   const left: Backup['snapshots'][number][] = [];
-  for (const { name, id = site.pool.namespace.snapshots.get(name)?.id } of own)
-    if (id !== undefined && (kept.some((each) => each?.id === id) || !(await site.dropSnapshot({ name, id })))) left.push({ name, id });
+  for (const { name, id = site.pool.namespace.snapshots.get(name)?.id, owned } of own)
+    if (id !== undefined && (kept.some((each) => each?.id === id) || !(await site.dropSnapshot({ name, id }))))
+      left.push({ name, id, ...(owned && { owned }) });
   return left;
 }

@@ -21,6 +21,7 @@ import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
 import type { Delivered, Destination, DestinationOptions } from './destination.js';
 import { Verification } from './verification.js';
+import { partAddress } from './part-address.js';
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. */
 const POLL_MS = 5000;
@@ -34,7 +35,17 @@ const REPOSITORY_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBAD
 
 export type Settings = Pick<
   Backup,
-  'name' | 'target' | 'path' | 'everySeconds' | 'keep' | 'limit' | 'accounts' | 'expiresOthers' | 'parityPercent' | 'verifySeconds'
+  | 'name'
+  | 'target'
+  | 'whole'
+  | 'path'
+  | 'everySeconds'
+  | 'keep'
+  | 'limit'
+  | 'accounts'
+  | 'expiresOthers'
+  | 'parityPercent'
+  | 'verifySeconds'
 >;
 
 interface Performance extends Work {
@@ -191,13 +202,13 @@ export class BackupService implements CopiesReporter {
       await this.perform(work.signal, (own) => this.check(backup.name, { latest: false, quick: true }, own), work.gauge);
   }
 
-  /** Returns undefined for an empty prefix. */
+  /** Returns undefined for an empty prefix. For the address of a cluster's backup, it returns the header of partition 0. */
   async repositoryHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
-    const [{ readRepositoryHeader }, { repositoryOptions }] = await Promise.all([
+    const [{ findRepository }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
       import('./repository-destination.js'),
     ]);
-    return readRepositoryHeader(repositoryOptions(access, { ...work, random: this.site.random }));
+    return (await findRepository(repositoryOptions(access, { ...work, random: this.site.random }))).header;
   }
 
   /**
@@ -217,13 +228,7 @@ export class BackupService implements CopiesReporter {
       const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
       if (rival !== undefined)
         refuse('EEXIST', `the backup "${rival.name}" already uses this address`, 'Give each backup a directory or a prefix of its own.');
-      if (header !== undefined) {
-        const [{ createRepository }, { repositoryOptions }] = await Promise.all([
-          import('./repository/open-repository.js'),
-          import('./repository-destination.js'),
-        ]);
-        await createRepository(repositoryOptions(target, { ...work, random: this.site.random }), header);
-      }
+      await this.#create(settings, header, work);
       await this.withDestination(target, undefined, work, (opened) => opened.points());
       return this.#own(name, work, true, async () => {
         const old = (await this.definitions.all()).find((each) => each.name === name);
@@ -238,6 +243,19 @@ export class BackupService implements CopiesReporter {
         return backupReport(backup, this.site.clock.now().seconds, null);
       });
     });
+  }
+
+  /** Creates a repository with `header`. The further partitions of a cluster make theirs like that of partition 0. */
+  async #create({ target, whole }: Pick<Backup, 'target' | 'whole'>, header: RepositoryHeader | undefined, work: Work): Promise<void> {
+    const follows = whole !== undefined && target.key !== undefined && this.site.cluster?.partition !== 0;
+    if (header === undefined && !follows) return;
+    const [{ createRepository, createSibling }, { repositoryOptions }] = await Promise.all([
+      import('./repository/open-repository.js'),
+      import('./repository-destination.js'),
+    ]);
+    const options = repositoryOptions(target, { ...work, random: this.site.random });
+    if (follows) await createSibling(options, target.key, partAddress(whole, 0));
+    else if (header !== undefined) await createRepository(options, header, undefined, whole);
   }
 
   /** Ends the work on a backup, and lets `act` change it. */
@@ -264,6 +282,7 @@ export class BackupService implements CopiesReporter {
       const backup = await definitions.get(name);
       let isOpen = false;
       try {
+        if (backup.lastState === undefined) await this.#create(backup, undefined, work);
         const result = await this.#withDestinationOf(backup, work, async (destination) => {
           isOpen = true;
           return new BackupRun(site, definitions, await definitions.get(name), destination, { ...work, force, isScheduled }).run();

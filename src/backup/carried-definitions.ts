@@ -15,6 +15,7 @@ import { rowAt } from '../history/mirrors/tree-states.js';
 import { SavedState } from '../history/snapshots/saved-state.js';
 import type { Backup } from './definitions.js';
 import { type Site, stored } from './site.js';
+import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './whole/part-record.js';
 
 /** With its escapes, this fits into one message of a session over ssh. */
 const DEFINITIONS_BYTES_MAX = 3 * MiB;
@@ -44,6 +45,7 @@ const carriedSchema = v.object({
   ownerQuotas: quotasSchema,
   classes: v.pipe(v.array(classSchema), v.maxLength(CLASSES_MAX)),
   targets: v.pipe(v.array(targetSchema), v.maxLength(TARGETS_MAX)),
+  cluster: v.optional(partRecordSchema),
 });
 export type Carried = Infer<typeof carriedSchema>;
 
@@ -71,8 +73,14 @@ function bounded(json: string, bytesMax: number): string {
   return Buffer.byteLength(json) <= bytesMax ? json : refuse('E2BIG', `they take more than ${bytesMax} bytes`);
 }
 
-/** It only reads. */
-export async function exportDefinitions(site: Site, snapshot: Snapshot, path: readonly string[], withSecrets: boolean): Promise<string> {
+/** It only reads. @param owned what a partition owned when it took the snapshot; the default is what it owns now */
+export async function exportDefinitions(
+  site: Site,
+  snapshot: Snapshot,
+  path: readonly string[],
+  withSecrets: boolean,
+  owned?: Owned,
+): Promise<string> {
   const { metadataStore, objects, outbox } = site.pool.namespace;
   const state = stateAt(site, snapshot);
   const settings = await readSettings(state, stored(path), metadataStore.classes, site.clock);
@@ -94,6 +102,7 @@ export async function exportDefinitions(site: Site, snapshot: Snapshot, path: re
       .targets()
       .filter(({ name, kind }) => kind !== 's3' && (path.length === 0 || named.has(name)))
       .map(({ name, address, buckets, backlogMax, access }) => ({ name, address, buckets, backlogMax, access })),
+    cluster: site.cluster && (await partRecordOf(site, site.cluster, state, owned ?? watchOwnership(site)())),
   };
   return bounded(await encode(site, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
 }
@@ -101,12 +110,20 @@ export async function exportDefinitions(site: Site, snapshot: Snapshot, path: re
 /** The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes a note. */
 export async function definitionsFor(
   site: Site,
-  { path, accounts, target }: Backup,
+  { path, accounts, target, snapshots }: Backup,
   snapshot: Snapshot,
   notes: Set<string>,
 ): Promise<Buffer | undefined> {
   try {
-    return Buffer.from(await exportDefinitions(site, snapshot, path, accounts || target.key?.master !== undefined));
+    return Buffer.from(
+      await exportDefinitions(
+        site,
+        snapshot,
+        path,
+        accounts || target.key?.master !== undefined,
+        snapshots.find(({ id }) => id === snapshot.id)?.owned,
+      ),
+    );
   } catch (thrown) {
     notes.add(leftOut(thrown));
     return undefined;

@@ -13,6 +13,7 @@ import { findingsSchema, repositoryKeySchema } from './repository/api.js';
 import { PERIODS } from '../pool/jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../pool/limits.js';
 import { sealedDestination } from '../pool/secrets/plain-rows.js';
+import { ownedSchema } from './whole/part-record.js';
 import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backup-report.js';
 
 export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
@@ -32,6 +33,8 @@ export type DestinationAccess = Infer<typeof destinationSchema>;
 const backupSchema = v.looseObject({
   name: text,
   target: destinationSchema,
+  /** The address of the backup of a whole cluster, below which the target lies. */
+  whole: v.optional(text),
   path: texts,
   everySeconds: v.optional(integer(1)),
   keep: v.optional(keepSchema),
@@ -43,7 +46,7 @@ const backupSchema = v.looseObject({
   expiresOthers: flag,
   createdSeconds: count,
   /** The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id afterwards. */
-  snapshots: v.array(v.object({ name: text, id: v.optional(count) })),
+  snapshots: v.array(v.object({ name: text, id: v.optional(count), owned: v.optional(ownedSchema) })),
   lastGood: v.optional(goodCopySchema),
   /** The id of the last state that was found complete. It does not expire. */
   goodState: v.optional(text),

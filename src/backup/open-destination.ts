@@ -81,15 +81,20 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
   }
 }
 
+/** The caller must close the destination. */
+export async function openDestination(access: DestinationAccess, options: DestinationOptions): Promise<Destination> {
+  refuseSealed(access);
+  return isSshAddress(access.address)
+    ? (await import('./ssh-destination.js')).connectOverSsh(access.address, options)
+    : (await import('./repository-destination.js')).RepositoryDestination.open(access, options);
+}
+
 async function connected<T>(
   access: DestinationAccess,
   options: DestinationOptions,
   use: (destination: Destination) => Promise<T>,
 ): Promise<T> {
-  refuseSealed(access);
-  const destination = isSshAddress(access.address)
-    ? (await import('./ssh-destination.js')).connectOverSsh(access.address, options)
-    : await (await import('./repository-destination.js')).RepositoryDestination.open(access, options);
+  const destination = await openDestination(access, options);
   try {
     return await use(destination);
   } finally {

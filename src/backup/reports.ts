@@ -13,6 +13,7 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
   return {
     name: backup.name,
     target: backup.target.address,
+    ...(backup.whole !== undefined && { cluster_target: backup.whole }),
     path: `/${backup.path.join('/')}`,
     every_seconds: everySeconds,
     keep: keep === undefined ? null : formatKeep(keep),

@@ -6,18 +6,41 @@ import { choosePoint, type PointChoice } from './choose-point.js';
 import { RestorePlanner, type PlanOptions } from './restore-planner.js';
 import { incompleteOf, type ReceiveResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
-import type { Destination } from './destination.js';
+import type { Destination, Download } from './destination.js';
+import { parseDefinitions } from './carried-definitions.js';
+import { chooseParts, type OpenPart } from './whole/choose-parts.js';
+import { joinedDownload } from './whole/joined-download.js';
+import { partNotes } from './whole/part-record.js';
 
 export type RestoreOptions = PointChoice & PlanOptions;
 
-export async function restore(site: Site, destination: Destination, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
-  const into = stored(options.into);
+async function refuseMirror(site: Site, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
-  const { holds, receipt } = (await site.mirrors.at(into)) ?? {};
-  if (holds !== undefined && receipt?.promotes !== true)
-    refuse('ENOTEMPTY', `${shown(options.into)} is a mirror`, 'Restore into a new directory.');
+  const { holds, receipt } = (await site.mirrors.at(stored(into))) ?? {};
+  if (holds !== undefined && receipt?.promotes !== true) refuse('ENOTEMPTY', `${shown(into)} is a mirror`, 'Restore into a new directory.');
+}
+
+export async function restore(site: Site, destination: Destination, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+  await refuseMirror(site, options.into);
   const point = await choosePoint(destination, options);
   const download = await destination.download(point, options.path, options.accounts);
+  const result = await receive(site, download, point.at, options, work);
+  const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
+  return { ...result, notes: [...result.notes, ...(cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path])))] };
+}
+
+/** Restores the backup of a whole cluster as one tree, in which each split bucket is whole. @param own the partition to whose points the choice refers */
+export async function restoreCluster(site: Site, open: OpenPart, own: number, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+  await refuseMirror(site, options.into);
+  const parts = await chooseParts(open, own, options);
+  const notes = [...parts.notes];
+  const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
+  const result = await receive(site, download, Math.min(...parts.newest.map(({ point }) => point.at)), options, work);
+  return { ...result, notes: [...result.notes, ...notes] };
+}
+
+async function receive(site: Site, download: Download, at: number, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+  const into = stored(options.into);
   const { transfer } = download.outgoing;
   if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
   const planner = await RestorePlanner.open(site, download, options);
@@ -31,7 +54,7 @@ export async function restore(site: Site, destination: Destination, options: Res
     ...incompleteOf(options.into, [download.outgoing.missing, await site.mirrors.knownMissing(into)], download.damaged),
     into: shown(options.into),
     snapshot: planner.isCopy ? '' : snapshot.name,
-    state_at: point.at,
+    state_at: at,
     is_full: true,
     notes: [...notes, ...planner.notes],
   };

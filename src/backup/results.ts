@@ -56,6 +56,7 @@ export const runResultSchema = v.object({
   sent_bytes: count,
   is_full: flag,
   resumed: about('The run has first completed an interrupted transfer.', flag),
+  bucket_map: about('In a cluster: if two partitions give the same text, no key has moved between their snapshots.', v.optional(text)),
   expired_points: count,
   repaired_objects: v.optional(count),
   incomplete,

@@ -11,7 +11,18 @@ import { toBytes } from '../objects/keys.js';
 import type { Pool } from '../pool/pool.js';
 import type { Meter } from './meter.js';
 
+/** The cluster of which the pool is a partition. */
+export interface SiteCluster {
+  readonly partition: number;
+  partitions(): number;
+  /** Returns the names of the buckets in the other partitions that answer. */
+  otherBuckets(): Promise<string[]>;
+  /** Returns a number that changes whenever keys change their partition. */
+  mapRevision(): Promise<number>;
+}
+
 export interface SiteOptions {
+  readonly cluster?: SiteCluster | undefined;
   readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'readOnlyReason'> & {
     readonly diskSet: { readonly membership: { readonly poolId: Uuid } };
   };
@@ -39,10 +50,12 @@ export class Site implements SiteOptions {
   readonly random: Random;
   readonly log: Log;
   readonly blocksPublicAccess: SiteOptions['blocksPublicAccess'];
+  readonly cluster: SiteOptions['cluster'];
   readonly #imports = new Mutex();
 
   constructor(options: SiteOptions) {
     ({ pool: this.pool, clock: this.clock, random: this.random, log: this.log, blocksPublicAccess: this.blocksPublicAccess } = options);
+    this.cluster = options.cluster;
   }
 
   get id(): Uuid {

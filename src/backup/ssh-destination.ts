@@ -21,6 +21,8 @@ export function connectOverSsh(text: string, options: DestinationOptions): Desti
 
 export class SshDestination implements Destination {
   readonly #session: Session;
+  /** The other machine sends only a state that it has listed. */
+  #hasListed = false;
 
   constructor(address: SshAddress, connection: Connection, { clock, gauge, signal, limit }: DestinationOptions) {
     this.#session = new Session(address, connection, {
@@ -36,6 +38,7 @@ export class SshDestination implements Destination {
 
   async points(): Promise<PointReport[]> {
     const { states, holds } = await this.#session.hello();
+    this.#hasListed = true;
     // The other snapshots of a mirror only repeat its states.
     return states
       .filter(({ isReceived }) => isReceived || holds === undefined)
@@ -75,6 +78,7 @@ export class SshDestination implements Destination {
   }
 
   async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
+    if (!this.#hasListed) await this.points();
     const outgoing = await this.#session.outgoing(isUuid(state) ? state : refuse('EINVAL', 'no such point'), path, withAccounts);
     const definitions = outgoing.definitions === undefined ? undefined : Buffer.from(outgoing.definitions);
     return { outgoing, accounts: async () => outgoing.accounts, definitions, barriers: outgoing.barriers };

@@ -125,7 +125,8 @@ export class Daemon {
     const shared = { folders, definition, encrypted: keys !== undefined, log, audit, front, listeners, handsOver: () => this.handsOver };
     const s3 = (this.#s3 = new S3Service({ ...shared, store, sharedS3Settings, consoleSettings: () => this.#monitoring?.web.settings }));
     const recorder = new ControlAudit(audit.admin);
-    const control = (call: Call): Promise<unknown> => recorder.run(call, () => front?.control(call, () => local(call)) ?? local(call));
+    const control = (call: Call): Promise<unknown> =>
+      recorder.run(call, () => front?.control(call, (request) => local({ ...call, request })) ?? local(call));
     const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
     const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
     const schedules = (this.#schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front));
@@ -140,13 +141,14 @@ export class Daemon {
       return operation.run({ ...fixed, mount: mounted(), server: s3.report }, request, origin);
     };
     const durable = (): Promise<void> => pool.index.durable();
-    const ofPeer = { connection: AbortSignal.abort(), caller: undefined };
     if (definition.cluster !== undefined) await front?.serveLoans(pool, definition.cluster.name);
     await front?.attach({
       store: objects,
       durable,
-      templates: templatesOf(pool),
-      control: (sent) => local({ ...table.parse(sent), ...ofPeer }),
+      templates: templatesOf(pool, front),
+      // No further request follows that of another partition.
+      control: (sent, end = new AbortController()) =>
+        local({ ...table.parse(sent), connection: end.signal, caller: undefined }).finally(() => end.abort()),
     });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
     await writePid(folders, definition.name).catch(readOnly || this.#session.takesOver ? ignoreFailure : undefined);

@@ -41,7 +41,7 @@ export function createSchedules(
       bases: () => sentBases(pool.index),
     }),
     scrubs: tasks.group(parts).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
-    backups: new BackupService({ ...parts, blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true }),
+    backups: new BackupService({ ...parts, cluster: front, blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true }),
     targets: new TargetService({ ...parts, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
     migrations: new MigrationService(parts),
   };

@@ -108,8 +108,8 @@ class LogIndex implements IndexStore {
     return this.#working.scan(range);
   }
 
-  view(): IndexView {
-    const view = this.#working.view();
+  view(isLong?: boolean): IndexView {
+    const view = this.#working.view(isLong);
     const { position, epoch } = view.point;
     return {
       position,

@@ -44,6 +44,7 @@ export const accessOperations = [
   operation({
     name: 'share-locate',
     summary: 'Find the bucket and key of a path, or of the inode `file`, which is called `name` in the directory `ino`',
+    route: 'one',
     access: 'console',
     changes: false,
     request: { ...placeFields, name: v.optional(text), file: v.optional(integer(1)) },

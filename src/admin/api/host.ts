@@ -5,6 +5,7 @@ import { about, count, texts, type Infer, flag, text } from '../../base/data/sch
 import type { Log } from '../../base/log.js';
 import type { ClusterReport } from '../../cluster/api/cluster-report.js';
 import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
+import type { Scope } from '../../cluster/registry/scope.js';
 import type { ConsoleSettings } from '../../config/console-settings.js';
 import type { S3Settings, WebsiteSettings } from '../../config/s3-settings.js';
 import type { ServerOptions } from '../../config/server-settings.js';
@@ -19,6 +20,7 @@ import type * as Whole from '../../monitoring/api/whole-cluster.js';
 import type { AuditLog } from '../../monitoring/audit/audit-log.js';
 import type { Caller } from '../../monitoring/audit/caller.js';
 import type { ObjectStore } from '../../namespace/api/object-store.js';
+import type { MovedBuckets } from '../../namespace/api/snapshots.js';
 import type { BackupService } from '../../backup/backup-service.js';
 import type { Schedule, ScheduleChange } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
@@ -88,6 +90,8 @@ export interface ServerControl {
 
 /** All partitions and nodes of a cluster, as any node reaches them. */
 export interface WholeCluster extends ReceiverStore {
+  /** Changes what the cluster's name stands for, if `wanted` is given. */
+  scope(wanted: Scope | undefined): Promise<{ cluster: string; partitions: number; scope: Scope }>;
   status(): Promise<Whole.ClusterStatus>;
   audit(request: Whole.ClusterAuditRequest): Promise<Whole.ClusterAudit>;
   events(request: Whole.ClusterEventsRequest): Promise<Whole.ClusterEvents>;
@@ -107,6 +111,9 @@ export interface RestOfCluster {
   existing(partition: number): number;
   /** Returns the partitions that have a leader, the one with the fewest buckets and ranges first. */
   byLoad(): Promise<number[]>;
+  /** Returns the primary partition of a bucket, or undefined if the cluster has none of this name. */
+  partitionOf(bucket: string): Promise<number | undefined>;
+  movedBuckets(): MovedBuckets;
   /** Lists the buckets that a user owns in the other partitions. */
   bucketsOf(user: string): Promise<string[]>;
 }

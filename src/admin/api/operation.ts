@@ -1,6 +1,6 @@
 /** Defines what the declaration of an operation contains. ../operations.ts lists all of them, and ../README.md says who reads what. */
 import * as v from 'valibot';
-import type { Infer } from '../../base/data/schemas.js';
+import { about, type Infer } from '../../base/data/schemas.js';
 import type { Origin, Host, Service } from './host.js';
 
 export type Fields = Readonly<Record<string, unknown>>;
@@ -21,8 +21,30 @@ export const ACCESS = {
 
 export const isOverHttp = ({ access }: { readonly access: keyof typeof ACCESS }): boolean => access !== 'socket';
 
-/** The partitions of a cluster that answer an operation. Without a route, the partition that was asked does. */
+/** Every partition has a copy of a definition. The request must have the field in `scoped`. */
+export interface DefinitionRoute<Request, Answer> {
+  /** An operation on an `existing` definition skips the partitions that lack it. */
+  readonly definition: 'new' | 'existing';
+  /** Returns the fields that differ in the requests for the other partitions, from the answer of partition 0. */
+  readonly others?: (answer: Answer) => Partial<Request>;
+  /** Without it, the first answer counts. */
+  readonly merge?: (answers: readonly Answer[], request: Request) => Answer;
+}
+
+export const scoped = {
+  partitions: about(
+    'In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for.',
+    v.optional(v.picklist(['all', 'one'])),
+  ),
+};
+
+/** The partitions of a cluster that answer an operation on a pool, and how their answers merge. */
 type Route<Request, Answer> =
+  /** The partition that was asked answers, and the others have nothing to add. */
+  | 'one'
+  /** Each partition has an answer of its own. A command for the whole cluster asks one after another, and shows them side by side. */
+  | 'each'
+  | DefinitionRoute<Request, Answer>
   /** The accounts belong to partition 0. */
   | 'accounts'
   /** Each partition gets the request in turn, with its own addresses of the stores. */
@@ -67,7 +89,10 @@ interface Declaration<On, Request, Answer> {
   readonly changes: boolean | ((request: Request) => boolean);
   /** The answer gives access to the contents of files or to wrapped keys, so a read-only token is refused. */
   readonly discloses?: true;
+  /** Every token may send it, because a command needs the answer before its own requests. */
+  readonly anyToken?: true;
   readonly audit?: AuditRule<Request, Answer>;
+  /** Only an operation on the process has none. */
   readonly route?: Route<Request, Answer>;
   /** An operation on the process has the same effect on every node of a cluster. */
   readonly anyNode?: true;
@@ -94,7 +119,9 @@ export type OperationOn<On> = Signature<string, v.ObjectEntries, v.GenericSchema
 export type Parsed<Request extends v.ObjectEntries> = v.InferOutput<v.StrictObjectSchema<Request, undefined>>;
 
 type Declare<On, Extra> = <const Name extends string, Request extends v.ObjectEntries, Answer extends v.GenericSchema>(
-  declaration: Signature<Name, Request, Answer> & Declaration<On, NoInfer<Parsed<Request>>, NoInfer<Infer<Answer>>>,
+  declaration: Signature<Name, Request, Answer> &
+    Declaration<On, NoInfer<Parsed<Request>>, NoInfer<Infer<Answer>>> &
+    (On extends Host ? { readonly route: unknown } : unknown),
 ) => Signature<Name, Request, Answer> & Declaration<On, Fields, unknown> & Extra;
 
 /** Returns a function that checks the parts of a declaration against its schemas. The table passes them only what those accept. */

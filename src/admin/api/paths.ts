@@ -10,6 +10,7 @@ import { keyAt } from '../../objects/key-places.js';
 import { toBytes, toText } from '../../objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
+import type { Host } from './host.js';
 import type { Parsed } from './operation.js';
 
 export const objectPlaceSchema = v.object({ bucket: text, key: about("It is empty for the bucket's own directory.", text) });
@@ -75,4 +76,25 @@ export async function placeInBucket(
     return { bucket, key: inside === '' ? '' : keyAt({ bucket, names: inside.split('/') }) };
   }
   return undefined;
+}
+
+/**
+ * A new directory with the name of another partition's bucket would pass for that bucket, although S3 does not show its files.
+ * @throws OperatingError EXDEV
+ */
+export async function refuseForeignBucket({ cluster, pool }: Host, [name]: readonly string[]): Promise<void> {
+  if (name === undefined || cluster === undefined || pool.namespace.objects.buckets.get(name) !== undefined) return;
+  const partition = await cluster.partitionOf(name);
+  if (
+    partition !== undefined &&
+    partition !== cluster.partition &&
+    (await pool.namespace.metadataStore.dirent(ROOT_INO, name)) === undefined
+  )
+    throw new OperatingError(
+      'EXDEV',
+      `the bucket "${name}" is in partition ${partition}, so S3 would not show files at /${name} in this one`,
+      {
+        hint: 'Choose another directory, or the partition of the bucket.',
+      },
+    );
 }

@@ -1,10 +1,11 @@
 /** The operations that describe and change what opens a backup. */
 import * as v from 'valibot';
+import { must } from '../../base/assert.js';
 import { slotKeySchema } from '../../base/crypto/key-slot-format.js';
 import { about, flag, text } from '../../base/data/schemas.js';
 import { crashOnBug, refuse } from '../../base/errors.js';
 import { refuseSealed } from '../../backup/open-destination.js';
-import { operation } from '../api/operation.js';
+import { operation, scoped } from '../api/operation.js';
 import { needWritable } from './fields.js';
 import { type Recovery, recoveryOf, recoverySchema } from './recovery.js';
 import { sheetLines, sheetOf } from './sheet.js';
@@ -13,6 +14,7 @@ export const keyOperations = [
   operation({
     name: 'backup-sheet',
     summary: 'Return what a new machine must know to restore a backup',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { name: text },
@@ -42,12 +44,16 @@ export const keyOperations = [
     summary: "Replace the key that opens a backup's repository",
     access: 'named',
     changes: true,
-    request: { name: text, slotKey: about('The command derives it from the new key.', slotKeySchema) },
+    request: { name: text, slotKey: about('The command derives it from the new key.', slotKeySchema), ...scoped },
     answer: v.object({
       recovery: recoverySchema,
       old_key_opens: about('The store has not let an earlier header be deleted. Later runs try again.', flag),
     }),
     audit: { fields: ['name'], answer: ['old_key_opens'] },
+    route: {
+      definition: 'existing',
+      merge: (answers) => ({ ...must(answers[0], 'a partition has answered'), old_key_opens: answers.some((each) => each.old_key_opens) }),
+    },
     async run(host, { name, slotKey }, { connection }) {
       const { backups } = host;
       const { changeRepositoryKey, optionsOf } = await import('./repository-access.js');

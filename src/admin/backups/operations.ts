@@ -6,7 +6,7 @@ import { copiesReportSchema } from '../../backup/backup-report.js';
 import { keepSchema } from '../../backup/definitions.js';
 import { pointReportSchema } from '../../backup/results.js';
 import { stored } from '../../backup/site.js';
-import { operation } from '../api/operation.js';
+import { operation, scoped } from '../api/operation.js';
 import { namesOf, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
@@ -22,6 +22,7 @@ const definitionOperations = [
   operation({
     name: 'backup-list',
     summary: 'List the backups and the mirrors',
+    route: 'each',
     access: 'console',
     changes: false,
     request: {},
@@ -35,9 +36,13 @@ const definitionOperations = [
     summary: 'Remove a backup and its snapshots, and leave its destination as it is',
     access: 'console',
     changes: true,
-    request: { name: text, keepSnapshots: off },
+    request: { name: text, keepSnapshots: off, ...scoped },
     answer: v.object({ name: text, snapshots_left: about('Those that were kept, or cannot be deleted now.', texts) }),
     audit: { fields: ['name', 'keepSnapshots'] },
+    route: {
+      definition: 'existing',
+      merge: (answers, { name }) => ({ name, snapshots_left: [...new Set(answers.flatMap((each) => each.snapshots_left))] }),
+    },
     run: async ({ backups }, { name, keepSnapshots }) => ({
       name,
       snapshots_left: await backups.perform(undefined, (work) => backups.remove(name, keepSnapshots, work)),
@@ -46,6 +51,7 @@ const definitionOperations = [
   operation({
     name: 'backup-points',
     summary: "List the points in time at a backup's destination, oldest first",
+    route: 'each',
     access: 'console',
     changes: false,
     request: { name: text, from: about('The number of points to skip.', v.optional(integer(0), 0)) },
@@ -65,6 +71,7 @@ const transferOperations = [
   operation({
     name: 'backup-run',
     summary: 'Run a backup now',
+    route: 'each',
     access: 'console',
     changes: true,
     request: { name: text, force: about("The other pool's directory loses its own changes, which a snapshot keeps.", off) },
@@ -76,6 +83,7 @@ const transferOperations = [
   operation({
     name: 'backup-check',
     summary: "Read a backup's copy, to prove that it restores",
+    route: 'each',
     access: 'console',
     changes: true,
     request: {
@@ -91,6 +99,7 @@ const transferOperations = [
   operation({
     name: 'backup-forget',
     summary: "Remove points in time from a backup's repository",
+    route: 'each',
     access: 'named',
     changes: true,
     request: {
@@ -109,6 +118,7 @@ const transferOperations = [
   operation({
     name: 'backup-more',
     summary: 'Fetch the progress or the outcome of a run, a check or a restore',
+    route: 'one',
     access: 'console',
     changes: false,
     request: { incomplete: about('Returns an outcome that lacks some files, which is otherwise an error.', v.optional(flag)) },
@@ -118,6 +128,7 @@ const transferOperations = [
   operation({
     name: 'backup-promote',
     summary: 'Make a mirror writable',
+    route: 'one',
     access: 'token',
     changes: true,
     request: { path },
@@ -128,6 +139,7 @@ const transferOperations = [
   operation({
     name: 'receive-abort',
     summary: "Discard a directory's interrupted transfer",
+    route: 'one',
     access: 'token',
     changes: true,
     request: { into: path },
@@ -138,6 +150,7 @@ const transferOperations = [
   operation({
     name: 'receive-token',
     summary: "Return the token with which a sender resumes a directory's interrupted transfer",
+    route: 'one',
     access: 'token',
     changes: false,
     request: { into: path },
@@ -150,6 +163,7 @@ const streamOperations = [
   operation({
     name: 'send',
     summary: 'Write a snapshot as a stream',
+    route: 'one',
     access: 'socket',
     changes: true,
     request: {
@@ -183,6 +197,7 @@ const streamOperations = [
   operation({
     name: 'receive',
     summary: 'Apply a stream to a mirror',
+    route: 'one',
     access: 'socket',
     changes: true,
     request: { into: path, force: off, accounts: off, bytes: v.optional(integer(0)) },
@@ -198,6 +213,7 @@ const streamOperations = [
   operation({
     name: 'backup-serve',
     summary: 'Serve a session of another pool',
+    route: 'one',
     access: 'socket',
     changes: true,
     request: { pool: text, into: v.optional(path), keep: v.optional(keepSchema), accounts: off, client: v.optional(text) },
@@ -214,6 +230,7 @@ const streamOperations = [
   operation({
     name: 'stream-exchange',
     summary: "Bring input to the connection's transfer, and fetch its output",
+    route: 'one',
     access: 'socket',
     changes: false,
     request: { data: v.optional(bytes), ends: off, waits: off },

@@ -38,11 +38,11 @@ export function neededVariables({ address, credentials }: DestinationAccess, env
 
 export function recoveryOf(
   { pool }: Host,
-  { target, path, accounts }: Pick<Backup, 'target' | 'path' | 'accounts'>,
+  { target, whole, path, accounts }: Pick<Backup, 'target' | 'whole' | 'path' | 'accounts'>,
   slot = target.key?.slot,
 ): Recovery {
   return {
-    address: target.address,
+    address: whole ?? target.address,
     path: shown(path),
     key_fingerprint: slot === undefined ? null : slotFingerprint(slot),
     accounts,

@@ -1,13 +1,13 @@
 /** Reaches a backup's repository for the operations that set it up. */
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
-import { refuse } from '../../base/errors.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import type { DestinationAccess } from '../../backup/definitions.js';
 import type { Work } from '../../backup/site.js';
 import { repositoryOptions } from '../../backup/repository-destination.js';
 import type { RepositoryHeader, RepositoryOptions } from '../../backup/repository/api.js';
-import { openRepository, readCurrentSlot, storeRisks } from '../../backup/repository/open-repository.js';
+import { openRepository, readCurrentSlot, readRepositoryHeader, storeRisks } from '../../backup/repository/open-repository.js';
 import type { Host } from '../api/host.js';
 import { checkDirectory } from './directory-place.js';
 
@@ -28,6 +28,7 @@ async function examinePlace(host: Host, destination: DestinationAccess, work: Wo
 /**
  * Examines the destination of a new backup without writing to it. Returns warnings, and the slot of the key in force.
  * @param header that of a repository which is about to be created
+ * @param whole the address of the cluster's backup, if this is a part of one
  * @throws OperatingError if a danger is certain
  */
 export async function examine(
@@ -35,8 +36,13 @@ export async function examine(
   destination: DestinationAccess,
   header: RepositoryHeader | undefined,
   work: Work,
+  whole?: string,
 ): Promise<{ warnings: string[]; slot: KeySlot | undefined }> {
-  const [warnings, options] = [await examinePlace(host, destination, work), optionsOf(host, destination, work)];
+  const outer = { ...destination, address: whole ?? destination.address };
+  const [warnings, options] = [await examinePlace(host, outer, work), optionsOf(host, destination, work)];
+  if (whole !== undefined && host.cluster?.partition !== 0) return { warnings, slot: undefined };
+  if (whole !== undefined && (await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure)) !== undefined)
+    refuse('EEXIST', 'the address holds the backup of a single pool or partition', 'Give the backup of the cluster another address.');
   if (header !== undefined || destination.key === undefined) return { warnings, slot: header?.slots.at(-1) };
   const repository = await openRepository(options, destination.key);
   const points = await repository.points().finally(() => repository.close());

@@ -1,13 +1,16 @@
 /** The operation that restores a backup. */
 import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
-import { refuse } from '../../base/errors.js';
-import { normaliseDestination } from '../../backup/open-destination.js';
+import { asOperatingError, orElse, refuse } from '../../base/errors.js';
+import type { Destination } from '../../backup/destination.js';
+import { normaliseDestination, openDestination } from '../../backup/open-destination.js';
+import { partAddress } from '../../backup/part-address.js';
 import type { Definer } from '../../backup/restored-definitions.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
 import { parseAccess } from '../../targets/access.js';
 import { membersOf } from '../api/members.js';
 import { operation } from '../api/operation.js';
+import { refuseForeignBucket } from '../api/paths.js';
 import { SECONDS_MAX } from '../limits.js';
 import { TransferTask } from './transfer-task.js';
 import { address, credentials, directoryScope, key, limit, namesOf, off, path, transfer } from './fields.js';
@@ -16,6 +19,7 @@ export const restoreOperations = [
   operation({
     name: 'backup-restore',
     summary: 'Restore a point in time into a new directory',
+    route: 'one',
     access: 'console-or-named',
     extraScope: directoryScope,
     changes: true,
@@ -55,10 +59,28 @@ export const restoreOperations = [
         exact: request.exact === true,
         definer,
       };
-      const { restore } = await import('../../backup/restore.js');
-      return TransferTask.begin(host, connection, async (work) => ({
-        received: await backups.readFrom(access, request.limit, work, (destination) => restore(backups.site, destination, options, work)),
-      }));
+      await refuseForeignBucket(host, options.into);
+      const [{ restore, restoreCluster }, { pointsOfPart }] = await Promise.all([
+        import('../../backup/restore.js'),
+        import('../../backup/whole/choose-parts.js'),
+      ]);
+      const { site } = backups;
+      return TransferTask.begin(host, connection, async (work) => {
+        const open = (partition: number): Promise<Destination> =>
+          openDestination(
+            { ...access, address: partAddress(backup?.whole ?? access.address, partition) },
+            { ...work, random: site.random, limit: request.limit },
+          );
+        if (backup?.whole !== undefined) return { received: await restoreCluster(site, open, site.cluster?.partition ?? 0, options, work) };
+        const received = await backups
+          .readFrom(access, request.limit, work, (destination) => restore(site, destination, options, work))
+          .catch(async (thrown: unknown) => {
+            const mayBeCluster = backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
+            if (!mayBeCluster || (await pointsOfPart(open, 0).catch(orElse([]))).length === 0) throw thrown;
+            return restoreCluster(site, open, 0, options, work);
+          });
+        return { received };
+      });
     },
   }),
 ];

@@ -6,12 +6,13 @@ import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { backupReportSchema } from '../../backup/backup-report.js';
 import { type DestinationAccess, keepSchema } from '../../backup/definitions.js';
 import { normaliseDestination, destinationsOverlap } from '../../backup/open-destination.js';
+import { partAddress } from '../../backup/part-address.js';
 import { formatKeep, parseKeep } from '../../backup/retention.js';
 import { isSshAddress } from '../../backup/ssh/address.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../backup/repository/api.js';
 import type { Work } from '../../backup/site.js';
 import type { Host } from '../api/host.js';
-import { always, operation } from '../api/operation.js';
+import { always, operation, scoped } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
 import { reachDirectory } from './directory-place.js';
@@ -41,6 +42,7 @@ export const setUpOperations = [
   operation({
     name: 'backup-header',
     summary: "Read the header of a repository, from which the command derives the repository's key",
+    route: 'one',
     access: 'console-or-named',
     extraScope: directoryScope,
     changes: false,
@@ -79,7 +81,10 @@ export const setUpOperations = [
         v.optional(integer(0)),
       ),
       replace: off,
+      ...scoped,
     },
+    // The other partitions follow partition 0, which has refused a name that exists.
+    route: { definition: 'new', others: () => ({ header: undefined, replace: true }) },
     answer: v.object({ ...backupReportSchema.entries, warnings: v.optional(texts), recovery: v.optional(recoverySchema) }),
     audit: {
       fields: ['name', 'address', 'path', 'every', 'keep', 'limit', 'accounts', 'expireOthers', 'parity', 'verifyEvery', 'replace'],
@@ -88,10 +93,14 @@ export const setUpOperations = [
       const { backups, pool } = host;
       const { name, secret, every, keep, accounts, expireOthers, replace } = request;
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
+      const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
+      const whole = partition === undefined ? undefined : place.address;
+      if (whole !== undefined && namesOf(request.path).length > 0)
+        refuse('EINVAL', 'the backup of a whole cluster copies all files', 'Leave out --path, or name one partition, such as NAME.0.');
       needWritable(host);
       if (secret !== undefined && (request.key ?? request.header) !== undefined) refuse('EINVAL', '"secret" excludes "key" and "header"');
       const { header, key: opener } = secret === undefined ? request : await keyFrom(host, place, secret, connection);
-      const destination = { ...place, key: opener };
+      const destination = { ...place, ...(partition !== undefined && { address: partAddress(place.address, partition) }), key: opener };
       if (isSshAddress(destination.address) && (destination.key ?? destination.credentials ?? header) !== undefined)
         refuse('EINVAL', 'only a repository has keys');
       if (isSshAddress(destination.address) && request.parity)
@@ -105,6 +114,7 @@ export const setUpOperations = [
       const settings = {
         name,
         target: destination,
+        whole,
         path: names,
         everySeconds: every,
         // The other machine parses it, and would refuse every run.
@@ -118,7 +128,7 @@ export const setUpOperations = [
       return backups.perform(connection, async (work) => {
         const { warnings = [], slot } = isSshAddress(destination.address)
           ? {}
-          : await (await import('./repository-access.js')).examine(host, destination, header, work);
+          : await (await import('./repository-access.js')).examine(host, destination, header, work, whole);
         return { ...(await backups.add(settings, header, replace, work)), warnings, recovery: recoveryOf(host, settings, slot) };
       });
     },

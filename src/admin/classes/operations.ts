@@ -1,5 +1,6 @@
 /** The operations on storage classes and groups of disks. */
 import * as v from 'valibot';
+import { must } from '../../base/assert.js';
 import { flag, about, texts, type Infer, text, count, integer } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
@@ -16,7 +17,7 @@ import { checkDefinition, parseGroup } from '../../pool/members/class-disks.js';
 import { indexSpread } from '../../pool/members/survival.js';
 import type { Pool } from '../../pool/pool.js';
 import { memberNamed, membersOf } from '../api/members.js';
-import { type Parsed, operation, nothing, never } from '../api/operation.js';
+import { type Parsed, operation, nothing, never, scoped } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';
 
 export const classChangeSchema = v.object({
@@ -123,14 +124,19 @@ async function show(pool: Pool, ino: number): Promise<PathClass> {
   };
 }
 
+function anyConverting<T extends { readonly converting: boolean }>(answers: readonly T[]): T {
+  return { ...must(answers[0], 'a partition has answered'), converting: answers.some(({ converting }) => converting) };
+}
+
 export const classOperations = [
   operation({
     name: 'class-define',
     summary: 'Create or change a storage class',
     access: 'token',
     changes: true,
-    request: defineFields,
+    request: { ...defineFields, ...scoped },
     answer: classChangeSchema,
+    route: { definition: 'new', merge: anyConverting },
     audit: { fields: ['name', 'code', 'compression', 'disks'] },
     run: ({ pool }, request) => define(pool, request),
   }),
@@ -139,8 +145,9 @@ export const classOperations = [
     summary: 'Remove a storage class that is not in use',
     access: 'token',
     changes: true,
-    request: { name: text },
+    request: { name: text, ...scoped },
     answer: nothing,
+    route: { definition: 'existing' },
     audit: { fields: ['name'] },
     async run({ pool }, { name }) {
       membersOf(pool, WHAT);
@@ -153,6 +160,7 @@ export const classOperations = [
   operation({
     name: 'class-set',
     summary: 'Give a file or a tree a storage class',
+    route: 'each',
     access: 'token',
     changes: true,
     request: { ...placeFields, name: text },
@@ -169,6 +177,7 @@ export const classOperations = [
   operation({
     name: 'class-show',
     summary: 'Show the storage class of a file or directory',
+    route: 'each',
     access: 'console',
     changes: false,
     request: placeFields,
@@ -178,6 +187,7 @@ export const classOperations = [
   operation({
     name: 'class-search',
     summary: 'Begin a search of the pool for data that does not match its class',
+    route: 'each',
     access: 'token',
     changes: true,
     request: {},
@@ -198,8 +208,10 @@ export const classOperations = [
     summary: 'Put disks into a group, or with an empty name into none',
     access: 'token',
     changes: true,
-    request: { group: text, disks: texts },
+    request: { group: text, disks: texts, ...scoped },
     answer: groupChangeSchema,
+    // A store has the same number in every partition, but another address.
+    route: { definition: 'new', others: ({ disks }) => ({ disks: disks.map(String) }), merge: anyConverting },
     audit: { fields: ['group', 'disks'], as: () => 'disk-group' },
     run: ({ pool }, request) => regroup(pool, request),
   }),

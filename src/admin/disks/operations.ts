@@ -126,6 +126,7 @@ export const diskOperations = [
   operation({
     name: 'index-place',
     summary: 'Move the voters to a group of disks',
+    route: 'each',
     access: 'token',
     changes: true,
     request: { group: about('A group of disks, or an empty text for all disks.', text) },

@@ -21,6 +21,7 @@ export const encryptionOperations = [
   operation({
     name: 'encryption-slots',
     summary: 'Show the key slots in force',
+    route: 'one',
     access: 'named',
     changes: false,
     discloses: true,
@@ -31,6 +32,7 @@ export const encryptionOperations = [
   operation({
     name: 'encryption-change',
     summary: 'Replace the key slots, with a proof that the caller has the master key',
+    route: 'one',
     access: 'named',
     changes: true,
     request: { action, base: macSchema, lastNumber, slots, proof: macSchema },

@@ -116,6 +116,7 @@ export async function describeInode(pool: Pool, ino: number, name: string): Prom
 export const whereOperation = operation({
   name: 'where',
   summary: 'Show the blobs of a file, and the disk of each shard',
+  route: 'each',
   access: 'console',
   changes: false,
   request: { ...placeFields, from: about('The `next` of the previous page.', v.optional(integer(0), 0)) },

@@ -10,7 +10,7 @@ import { CONTROL_NAME } from '../../namespace/api/namespace.js';
 import { nextScrub } from '../../pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../pool/pool.js';
 import { probeDisksNow } from '../api/members.js';
-import { nothing, operation } from '../api/operation.js';
+import { nothing, operation, scoped } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 
 const { kind, state, message, result } = jobReportSchema.entries;
@@ -54,6 +54,7 @@ export const jobOperations = [
   operation({
     name: 'task-list',
     summary: 'List the background tasks',
+    route: 'each',
     access: 'console',
     changes: false,
     request: {},
@@ -67,6 +68,7 @@ export const jobOperations = [
   operation({
     name: 'clock-trust',
     summary: 'Accept the date that the clock shows',
+    route: 'each',
     access: 'named',
     changes: true,
     request: {},
@@ -82,6 +84,7 @@ export const jobOperations = [
   operation({
     name: 'job',
     summary: 'Control or report a long job',
+    route: 'each',
     access: 'console',
     extraScope: { name: 'index-export', when: (request) => request.kind === 'export' && request.action !== 'status' },
     changes: ({ action }) => action !== 'status',
@@ -108,7 +111,8 @@ export const jobOperations = [
     summary: 'Turn the setting `dedup` on or off',
     access: 'console',
     changes: true,
-    request: { enabled: flag },
+    request: { enabled: flag, ...scoped },
+    route: { definition: 'new' },
     answer: nothing,
     audit: { fields: ['enabled'] },
     async run({ pool }, { enabled }) {
@@ -121,7 +125,8 @@ export const jobOperations = [
     summary: 'Change the setting `scrub-interval` if `days` is given, and report it',
     access: 'console',
     changes: ({ days }) => days !== undefined,
-    request: { days: about('0 turns the schedule off.', v.optional(integer(0, SCRUB_DAYS_MAX))) },
+    request: { days: about('0 turns the schedule off.', v.optional(integer(0, SCRUB_DAYS_MAX))), ...scoped },
+    route: { definition: 'new' },
     answer: v.object({ days: count, next_at: about('When the next scrub is due, in seconds since 1970.', v.nullable(count)) }),
     audit: { fields: ['days'] },
     async run({ pool, clock }, request) {
@@ -133,6 +138,7 @@ export const jobOperations = [
   operation({
     name: 'findings',
     summary: 'List the findings of the last check, from the position `from`',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { list: v.picklist(['found', 'steps', 'repaired', 'left']), from: v.optional(integer(0), 0) },

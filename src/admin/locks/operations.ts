@@ -82,6 +82,7 @@ export const lockOperations = [
   operation({
     name: 'lock-set',
     summary: 'Change the retention or the legal hold of a file or a tree',
+    route: 'each',
     ...changing,
     request: {
       ...placeFields,
@@ -101,6 +102,7 @@ export const lockOperations = [
   operation({
     name: 'lock-tree',
     summary: 'Take the next step of lock-set',
+    route: 'one',
     ...changing,
     request: { cursor, lock: lockSchema },
     audit: { fields: ['cursor', 'lock'], answer: COUNTS },
@@ -109,6 +111,7 @@ export const lockOperations = [
   operation({
     name: 'lock-show',
     summary: 'Show the lock of a file or directory',
+    route: 'each',
     access: 'console',
     changes: false,
     request: placeFields,
@@ -118,6 +121,7 @@ export const lockOperations = [
   operation({
     name: 'lock-pool',
     summary: 'Say whether any file or version in the pool is locked',
+    route: 'each',
     access: 'token',
     changes: false,
     request: {},

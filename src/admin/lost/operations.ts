@@ -11,6 +11,7 @@ export const lostOperations = [
   operation({
     name: 'lost-list',
     summary: 'List the files with lost data, or with data that was given up',
+    route: 'each',
     access: 'token',
     changes: false,
     request: { givenUp: v.optional(flag, false), after: about('The last file of the previous page.', v.optional(fileIdSchema)) },
@@ -20,6 +21,7 @@ export const lostOperations = [
   operation({
     name: 'lost-put-back',
     summary: "Put a file's lost data back from a copy on the server",
+    route: 'each',
     access: 'named',
     changes: true,
     request: { file: fileIdSchema, copy: v.pipe(text, v.startsWith('/')), unverified: v.optional(flag, false) },
@@ -30,6 +32,7 @@ export const lostOperations = [
   operation({
     name: 'lost-from-backup',
     summary: 'Put back all lost data that a backup has',
+    route: 'each',
     access: 'token',
     changes: true,
     request: { name: about('A backup of this pool.', text), unverified: v.optional(flag, false) },
@@ -43,6 +46,7 @@ export const lostOperations = [
   operation({
     name: 'lost-give-up',
     summary: 'Give up the lost data of files',
+    route: 'each',
     access: 'token',
     changes: true,
     request: { files: v.pipe(v.array(fileIdSchema), v.maxLength(LOST_FILES_MAX)) },

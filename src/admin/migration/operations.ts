@@ -44,6 +44,7 @@ export const migrationOperations = [
   operation({
     name: 'migrate-buckets',
     summary: 'List the buckets of another S3 server',
+    route: 'one',
     access: 'named',
     changes: false,
     discloses: true,

@@ -32,6 +32,7 @@ export const monitoringOperations = [
   operation({
     name: 'traffic',
     summary: 'Read the I/O counters of the mount and the disks',
+    route: 'each',
     access: 'console',
     changes: false,
     request: {},
@@ -41,6 +42,7 @@ export const monitoringOperations = [
   operation({
     name: 'traffic-history',
     summary: 'Show the rates of the front ends in the last ten minutes',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { after: about('Seconds since 1970.', v.optional(decimal)) },
@@ -50,6 +52,7 @@ export const monitoringOperations = [
   operation({
     name: 'metrics',
     summary: "Return the text of a pool's metrics",
+    route: 'each',
     access: 'token',
     changes: false,
     request: {},
@@ -59,6 +62,7 @@ export const monitoringOperations = [
   operation({
     name: 'events',
     summary: 'List the events that follow the id `after`, or without it the newest ones',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { after: v.optional(integer(0)), limit: v.optional(integer(1, EVENT_PAGE_MAX)) },
@@ -68,6 +72,7 @@ export const monitoringOperations = [
   operation({
     name: 'alert-test',
     summary: 'Send a test message to one alert receiver, or to all',
+    route: 'each',
     access: 'console',
     changes: true,
     request: { id: v.optional(integer(1)) },
@@ -78,6 +83,7 @@ export const monitoringOperations = [
   operation({
     name: 'audit-search',
     summary: 'Search the audit log from its end',
+    route: 'each',
     access: 'console',
     changes: false,
     request: auditSearchFields,

@@ -123,6 +123,7 @@ export const quotaOperations = [
   operation({
     name: 'quota-list',
     summary: 'List the quotas of directories, including those of buckets',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { from: about('The `next` of the previous page.', v.optional(integer(0), 0)) },

@@ -1,4 +1,5 @@
 /** The operations on the pool as a whole, and on the process that runs it. */
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { about, texts, text, count, flag } from '../../base/data/schemas.js';
 import { clusterReportSchema } from '../../cluster/api/cluster-report.js';
@@ -10,7 +11,7 @@ import { s3ReportSchema, consoleReportSchema, websiteServerReportSchema } from '
 import { statusReportSchema } from '../../monitoring/api/status-report.js';
 import { withOwnHeap } from '../../process/own-memory.js';
 import { loginReportSchema, stoppedSchema, stopProgressSchema } from '../api/host.js';
-import { serviceOperation, operation, nothing } from '../api/operation.js';
+import { serviceOperation, operation, nothing, scoped } from '../api/operation.js';
 
 /** The most words in a restart command: program, V8 options and main module. */
 const COMMAND_WORDS_MAX = 64;
@@ -42,7 +43,7 @@ export const serviceOperations = [
     summary: 'Change the given settings, and report all that were set',
     access: 'token',
     changes: ({ settings }) => Object.keys(settings).length > 0,
-    request: { settings: v.optional(settingsSchema, {}) },
+    request: { settings: v.optional(settingsSchema, {}), ...scoped },
     answer: v.object({
       settings: v.optional(settingsSchema),
       pending: about('The settings that take effect at the next mount.', texts),
@@ -50,6 +51,14 @@ export const serviceOperations = [
       warnings: v.optional(texts),
     }),
     audit: { fields: ['settings'] },
+    route: {
+      definition: 'new',
+      merge: ([first = { pending: [] }, ...rest]) => {
+        const differing = rest.flatMap(({ settings }, at) => (isDeepStrictEqual(settings, first.settings) ? [] : at + 1));
+        const warnings = differing.length === 0 ? [] : [`these partitions have other settings than partition 0: ${differing.join(', ')}.`];
+        return { ...first, warnings: [...(first.warnings ?? []), ...warnings] };
+      },
+    },
     run: async ({ pool }, { settings }) => ({
       pending: (await pool.changeSettings(settings)).map(({ key }) => key),
       settings: pool.settingsStore.stored,
@@ -60,6 +69,7 @@ export const serviceOperations = [
   operation({
     name: 'sync',
     summary: 'Make everything durable that has reached the daemon',
+    route: 'each',
     ...reading,
     answer: nothing,
     run: ({ pool }) => pool.namespace.syncAll().then(() => ({})),

@@ -1,8 +1,9 @@
 /** The operations that cover all partitions and nodes of a cluster. The node that is asked gathers the answer. */
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
-import { about, integer, text } from '../../base/data/schemas.js';
+import { about, count, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
+import { SCOPES } from '../../cluster/registry/scope.js';
 import { adding, newReceiverFields, receiverReport, removing } from '../../monitoring/alerts/receivers.js';
 import { alertTestSchema, deliveryReportSchema, receiverReportSchema } from '../../monitoring/api/event-report.js';
 import { scheduleReportSchema } from '../../monitoring/api/status-report.js';
@@ -16,7 +17,30 @@ import { declaring } from '../api/operation.js';
 const clusterOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({ on: 'service', anyNode: true });
 const clusterOf = ({ whole }: Service): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');
 
+const scope = about('The name stands for `all` partitions, or for `one`, which is partition 0.', v.picklist(SCOPES));
+const scopeSchema = v.object({ cluster: text, partitions: count, scope });
+
 export const wholeClusterOperations = [
+  clusterOperation({
+    name: 'cluster-scope',
+    summary: "Report the number of a cluster's partitions, and what its name stands for",
+    access: 'token',
+    anyToken: true,
+    changes: false,
+    request: {},
+    answer: scopeSchema,
+    run: (service) => clusterOf(service).scope(undefined),
+  }),
+  clusterOperation({
+    name: 'cluster-scope-set',
+    summary: "Change what a cluster's name stands for",
+    access: 'token',
+    changes: true,
+    request: { scope },
+    answer: scopeSchema,
+    audit: { fields: ['scope'] },
+    run: (service, request) => clusterOf(service).scope(request.scope),
+  }),
   clusterOperation({
     name: 'status-all',
     summary: 'Report the health and space of all partitions of a cluster',

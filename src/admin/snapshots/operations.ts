@@ -1,12 +1,13 @@
 /** The operations on snapshots. */
 import * as v from 'valibot';
+import { must } from '../../base/assert.js';
 import { about, flag, text, count, integer } from '../../base/data/schemas.js';
 import { scheduleReportSchema } from '../../monitoring/api/status-report.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { timeName, PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Host } from '../api/host.js';
-import { operation, always } from '../api/operation.js';
+import { operation, always, scoped } from '../api/operation.js';
 import type { TaskPage } from '../api/paged-task.js';
 import {
   snapshotReportSchema,
@@ -48,6 +49,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-create',
     summary: 'Take a snapshot',
+    route: 'each',
     access: 'console',
     changes: true,
     request: { name: about('The default is the time.', v.optional(text)) },
@@ -58,6 +60,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-list',
     summary: 'List the snapshots',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { sizes: about('Counts the space that deleting each would free.', v.optional(flag, false)) },
@@ -68,6 +71,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-diff',
     summary: 'Compare a snapshot with a later one, or with the present files',
+    route: 'each',
     access: 'console',
     changes: false,
     request: { from: text, to: v.optional(text) },
@@ -80,6 +84,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-restore',
     summary: 'Put a file or a tree from a snapshot back, and list what could not be restored',
+    route: 'each',
     access: 'console',
     changes: true,
     request: restoreFields,
@@ -94,6 +99,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-rollback-summary',
     summary: 'Check that a rollback is possible, and count what it would undo',
+    route: 'each',
     access: 'console',
     changes: false,
     request: rollbackFields,
@@ -104,6 +110,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-rollback',
     summary: 'Take a snapshot of the present, return a tree to an earlier one, and list what stays different',
+    route: 'each',
     access: 'token',
     changes: true,
     request: rollbackFields,
@@ -116,6 +123,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-delete',
     summary: 'Delete a snapshot, and free the space that only it holds',
+    route: 'each',
     access: 'console',
     changes: true,
     request: { name: text },
@@ -127,6 +135,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-more',
     summary: 'Fetch the next page of a list, a diff, a restore, a rollback or a deletion',
+    route: 'one',
     access: 'console',
     changes: false,
     request: {},
@@ -137,6 +146,7 @@ export const snapshotOperations = [
   operation({
     name: 'snapshot-hold',
     summary: 'Prevent the deletion of a snapshot until a given time',
+    route: 'each',
     access: 'console',
     changes: true,
     request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0)) },
@@ -152,7 +162,11 @@ export const snapshotOperations = [
     summary: 'Change the given counts of the snapshot schedule, and report it',
     access: 'console',
     changes: ({ counts }) => counts !== undefined,
-    request: { counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))) },
+    request: { counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))), ...scoped },
+    route: {
+      definition: 'new',
+      merge: (answers) => answers.find(({ failure }) => failure !== null) ?? must(answers[0], 'a partition has answered'),
+    },
     answer: v.object({ schedule: scheduleReportSchema, failure: about("Why the schedule's last round failed.", v.nullable(text)) }),
     audit: { fields: ['counts'] },
     async run({ scheduler }, { counts }) {

@@ -77,6 +77,7 @@ const targets = [
   operation({
     name: 'target-test',
     summary: 'Contact a target, and send a test event to a webhook or to NATS',
+    route: 'one',
     access: 'console',
     changes: false,
     discloses: true,

@@ -30,6 +30,7 @@ export function checkScope(scope: readonly string[], names: ReturnType<typeof sc
 export function scopeRefusal({ scope, read_only }: Token, operation: Operation, { all }: OperationTable): string | undefined {
   const { name, access, changes, discloses } = operation;
   if (!isOverHttp(operation)) return `the operation "${name}" works only on the pool's own machine`;
+  if (operation.anyToken === true) return undefined;
   if (read_only && (changes === true || discloses === true)) return READ_ONLY;
   if (ACCESS[access].named) return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
   // A token that may begin long work may take its later steps.

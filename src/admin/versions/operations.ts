@@ -137,6 +137,7 @@ export const versionOperations = [
   operation({
     name: 'version-locate',
     summary: 'Find the bucket and key of the path `rest` below the directory `ino`; the path need not exist',
+    route: 'one',
     access: 'console',
     changes: false,
     request: { ino: v.optional(integer(1), ROOT_INO), rest: text },

@@ -1,10 +1,11 @@
 /** Creates and opens repositories. This is the daemon's half of the work; keys.ts is the command's. */
-import { ignoreFailure } from '../../base/errors.js';
+import { ignoreFailure, isErrno } from '../../base/errors.js';
 import type { KeySlot, SlotKey } from '../../base/crypto/key-slot-format.js';
 import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { DirectoryClient } from '../../disk/directory-client.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../disk/s3/versioned-client.js';
+import { partAddress } from '../part-address.js';
 import type { Repository, Point, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
 import { readBarriers } from './barriers.js';
 import { Check } from './check.js';
@@ -37,8 +38,36 @@ export function readRepositoryHeader(options: RepositoryOptions, connect: Connec
 }
 
 /** @throws OperatingError EEXIST if the prefix holds another repository; ENOTEMPTY if it holds something else */
-export function createRepository(options: RepositoryOptions, header: RepositoryHeader, connect: Connect = connectNew): Promise<void> {
-  return withObjects(options, connect, (objects) => writeHeader(objects, header));
+export async function createRepository(
+  options: RepositoryOptions,
+  header: RepositoryHeader,
+  connect: Connect = connectNew,
+  above?: string,
+): Promise<void> {
+  if (above !== undefined && isDirectoryAddress(above)) (await connect({ ...options, address: above })).close();
+  await withObjects(options, connect, (objects) => writeHeader(objects, header));
+}
+
+/** Gives an empty address the header of the repository at `first`, which the key must open. One key then opens both. */
+export async function createSibling(options: RepositoryOptions, key: RepositoryKey, first: string): Promise<void> {
+  const firstOptions = { ...options, address: first };
+  const header = await withObjects(firstOptions, connectStore, (objects) => headerFor(partsOf(objects, options, key), key));
+  await withObjects(options, connectNew, async (objects) => {
+    if (((await readHeader(objects))?.id ?? header.id) !== header.id || (await objects.list('log/')).length === 0)
+      await writeHeader(objects, header);
+  });
+}
+
+/** Works like `readRepositoryHeader`, and also finds the repository of partition 0 below the address of a cluster's backup. */
+export async function findRepository(options: RepositoryOptions): Promise<{ header: RepositoryHeader | undefined; address: string }> {
+  try {
+    return { header: await readRepositoryHeader(options), address: options.address };
+  } catch (thrown) {
+    const address = partAddress(options.address, 0);
+    const header = isErrno(thrown, 'ENOTEMPTY') ? await readRepositoryHeader({ ...options, address }).catch(ignoreFailure) : undefined;
+    if (header === undefined) throw thrown;
+    return { header, address };
+  }
 }
 
 /** Works like `Repository.risks`, also before the repository exists. */

@@ -4,6 +4,7 @@ import type { Requester } from '../../admin/operations.js';
 import { foldersOfPool } from '../../config/state-on-disks.js';
 import type { Context } from './context.js';
 import type { Takes, Given, Parameter } from './parameters.js';
+import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient, spanOf } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
 
@@ -13,6 +14,8 @@ export interface Session extends Context {
   readonly context: Session;
   /** It is empty if the command names no pool. */
   readonly pool: string;
+  /** In a cluster: which partitions a definition concerns, unless the daemon decides that. */
+  readonly partitions?: 'all' | 'one' | undefined;
   /** Such as "disk add". */
   readonly title: string;
   /** The verb as it was typed, which may be an alias. */
@@ -94,8 +97,20 @@ function declaring(worksRemotely: boolean) {
         const added = addCommand(parent, names, description, help, hidden);
         const parameters = addParameters(added, takes, worksRemotely);
         return added.action(async () => {
-          const [session, given] = await begin(context, added, parameters, worksRemotely);
-          await run(session, given as Given<T>).finally(() => context.output.endProgress());
+          const [session, given, asked] = await begin(context, added, parameters, worksRemotely);
+          const { title, pool } = session;
+          const [span, { pools, partitions }] = [spanOf(title), await reachOf(session, title, pool, asked)];
+          const runFor = (own: Session, more = {}): Promise<unknown> => run(own, { ...given, ...more } as Given<T>);
+          const whole = (): Promise<unknown> => {
+            if (span === 'own' && (pools !== undefined || asked === 'all'))
+              return runFor(session, given.partition === undefined ? { all: true } : {});
+            if (pools === undefined || span === undefined || span === 'defines' || span === 'single')
+              return runFor(sessionOf({ ...session, partitions }));
+            return runInPartitions(session, span, pools, (name, output) =>
+              runFor(sessionOf({ ...session, pool: name, output, partitions: 'one' }), { pool: name }),
+            );
+          };
+          await whole().finally(() => context.output.endProgress());
         });
       },
   });
@@ -109,6 +124,12 @@ function addParameters(to: Command, takes: Takes, worksRemotely: boolean): Added
   const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
     if (!parameters.some(({ name }) => name === flags.split(' ')[0])) to.addOption(new Option(flags, about).hideHelp(hides));
   };
+  if (parameters.some(({ key }) => key === 'pool')) {
+    const isShown = ![undefined, 'single'].includes(spanOf(titleOf(to)));
+    const hasOwn = parameters.some(({ name }) => name === '--all');
+    addUnlessOwn('--all', 'in a cluster: all partitions', !isShown);
+    addUnlessOwn('--all-partitions', 'in a cluster: all partitions', !isShown || !hasOwn || spanOf(titleOf(to)) === 'own');
+  }
   addUnlessOwn('--json', 'print JSON', false);
   addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(to)));
   addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
@@ -127,7 +148,12 @@ export const remoteCommand = declaring(true);
 type Added = Parameter & { readonly name: string; readonly key: string };
 
 /** Checks and converts the command line. A command that refuses `--endpoint` has touched nothing by then. */
-async function begin(context: Context, chosen: Command, parameters: readonly Added[], worksRemotely: boolean): Promise<[Session, unknown]> {
+async function begin(
+  context: Context,
+  chosen: Command,
+  parameters: readonly Added[],
+  worksRemotely: boolean,
+): Promise<[Session, Record<string, unknown>, Asked]> {
   const usage = (message: string): never => chosen.error(`error: ${message}`);
   const [title, values] = [titleOf(chosen), chosen.processedArgs as unknown[]];
   const options = chosen.optsWithGlobals<{ json?: true; keyFile?: string; endpoint?: string; [key: string]: unknown }>();
@@ -148,32 +174,59 @@ async function begin(context: Context, chosen: Command, parameters: readonly Add
     if (missing !== undefined) usage(`missing required argument '${missing.name.slice(1, -1)}'`);
     if (endpoint !== undefined && values[0] === undefined) usage('with --endpoint, give the pool and a path from its root');
   }
-  if (endpoint === undefined) await resolveArguments(context, chosen);
-  else {
+  if (endpoint !== undefined) {
     const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined)?.name;
     if (!worksRemotely) usage(`"ostraka ${title}" works only on the pool's own machine, and not with --endpoint`);
     if ((refused ?? options.keyFile) !== undefined) usage(`option '${refused ?? '--key-file'}' cannot be used with --endpoint`);
   }
+  const reach = async (): Promise<Context['remote']> =>
+    endpoint === undefined ? undefined : (await import('./remote.js')).remotePools(context.output, endpoint);
+  const place = positional.findIndex(({ key }) => key === 'pool');
+  const typed = values[place];
+  let remote = typeof typed === 'string' && typed.endsWith('.0') ? await reach() : undefined;
+  if (typed !== undefined) values[place] = (await firstPartition({ ...context, remote }, title, typed)) ?? typed;
+  if (endpoint === undefined) await resolveArguments(context, chosen);
   const raw = { ...options, ...Object.fromEntries(positional.map(({ key }, place) => [key, values[place]])) };
   const given: Record<string, unknown> = { ...raw };
   for (const { key, name, parse } of parameters)
     if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
-  const remote = endpoint === undefined ? undefined : (await import('./remote.js')).remotePools(context.output, endpoint);
+  remote ??= await reach();
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
+  const wantsAll =
+    options.allPartitions === true ||
+    (options.all === true && (spanOf(title) === 'own' || !parameters.some(({ name }) => name === '--all')));
+  // The scheduled scrub has a line for each partition.
+  const asked = wantsAll ? 'all' : typed === pool && options.ifLeader === undefined ? 'name' : 'one';
+  return [
+    sessionOf({ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] }),
+    given,
+    asked,
+  ];
+}
+
+function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 'ask'>): Session {
+  const { pool, title, output, partitions } = fields;
   const session: Session = {
-    ...{ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] },
+    ...fields,
     get context() {
       return session;
     },
-    open: (work, how) => withPool(session, pool, title, work, how),
+    open: (work, how) =>
+      withPool(
+        session,
+        pool,
+        title,
+        async (client, opened) => work(partitions === undefined ? client : await scopedClient(client, partitions), opened),
+        how,
+      ),
     read: (work) => session.open(work, { quiet: true }),
     send: (request) => session.open((client) => client.request(request), { quiet: request }),
     async ask(request) {
       const answer = await session.send(request);
-      context.output.result(Object.assign({ pool }, answer));
+      output.result(Object.assign({ pool }, answer));
       return answer;
     },
   };
-  return [session, given];
+  return session;
 }

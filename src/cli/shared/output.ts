@@ -34,6 +34,18 @@ export class Output {
     this.#errorColours = coloursFor(errors, env);
   }
 
+  /** Returns an output whose texts first go to `filter`, which returns what is to be written. */
+  filtered(filter: (text: string, isResult: boolean) => string | undefined): Output {
+    const through = (sink: TextSink): TextSink =>
+      new Proxy(sink, {
+        get: (target, name: keyof TextSink) =>
+          name === 'write'
+            ? (text: string, done?: () => void) => target.write(text && (filter(text, sink === this.out) ?? ''), done)
+            : target[name],
+      });
+    return Object.assign(new Output(through(this.out), through(this.errors), this.env), { wantsJson: this.wantsJson });
+  }
+
   /** Prints exactly one line. */
   line(text = ''): void {
     this.#printRendered([render(text)]);

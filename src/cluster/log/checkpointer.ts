@@ -261,7 +261,7 @@ export class Checkpointer {
 
   async #writeFull({ members, alone }: FullRunRequest): Promise<void> {
     const { replica, clock, log } = this.#options;
-    const view = replica.view();
+    const view = replica.view(true);
     try {
       const content = fullContent(view, clock, this.#appender.logBytes);
       await this.#appender.durable(view.point.position);

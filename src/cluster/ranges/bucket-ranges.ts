@@ -6,6 +6,7 @@ import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js
 import type { Log } from '../../base/log.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Bucket, ObjectStore, UploadTotals } from '../../namespace/api/object-store.js';
+import type { MovedBuckets } from '../../namespace/api/snapshots.js';
 import { keyBytes, toBytes } from '../../objects/keys.js';
 import { BucketCopies } from '../../partitioning/ranges/bucket-copies.js';
 import type { RangeParts } from '../../partitioning/ranges/parts.js';
@@ -15,6 +16,7 @@ import { keyCalls } from './key-server.js';
 import { Layouts } from './layouts.js';
 import { FOLLOW_MS, STEP_FILES } from './limits.js';
 import { Member } from './member.js';
+import { movedBuckets } from './moved-buckets.js';
 import { Primary } from './primary.js';
 import type { RangeCall, RangeCalls, RangeContext } from './protocol.js';
 import { wholeStore } from './whole-store.js';
@@ -133,6 +135,11 @@ export class BucketRanges {
   get failure(): OperatingError | undefined {
     const { layouts, partition } = this.#context;
     return [...this.#primary.failures].find(([name, { code }]) => code !== 'EAGAIN' && layouts.known(name)?.primary === partition)?.[1];
+  }
+
+  /** Returns what one restore of a snapshot needs. */
+  moved(bucketIn: Parameters<typeof movedBuckets>[1]): MovedBuckets {
+    return movedBuckets(this.#context, bucketIn);
   }
 
   /** Returns none if this partition lacks the bucket. */

@@ -75,7 +75,7 @@ export async function check(options: CheckOptions): Promise<CheckReport> {
 async function checkOnce(options: CheckOptions): Promise<Checked> {
   const { index, clock, disks, records, failedDisks = new Set() } = options;
   const findings = new Findings(CHECK_FINDINGS_MAX);
-  const view = index.view();
+  const view = index.view(true);
   try {
     let phase: CheckPhase = 'rows';
     let done = 0;

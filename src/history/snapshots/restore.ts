@@ -24,9 +24,10 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { checkName, directory, target } from '../../namespace/tree/directories.js';
 import { addEntry, makeDirectory, publishFile } from '../../namespace/tree/entries.js';
 import { admitsEveryone, admitsOnly, madePrivate } from '../../namespace/tree/private-paths.js';
-import { hasChanged, isCopyOf, isSameObject } from './comparison.js';
+import { hasChanged, haveOtherXattrs, isCopyOf, isSameObject } from './comparison.js';
+import { MovedKeys } from './moved-keys.js';
 import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
-import { isSameFile } from '../../namespace/tree/restored-access.js';
+import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
 import { moveKeyBack, placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
 import { RestoredSettings } from './restored-settings.js';
@@ -76,11 +77,12 @@ export class Restore {
       throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
         hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
       });
-    await checkWritablePath(this.parts.metadataStore, to);
     await this.#settings.load();
     await this.#buckets.load();
     const sources = await this.#walk(from);
     const source = must(sources.at(-1), 'a walk begins at the root');
+    if (await this.#restoreMoved(sources, from)) return { ...run.progress };
+    await checkWritablePath(this.parts.metadataStore, to);
     if (to.length === 0 && !isDirectory(source.mode)) refuse('ENOTDIR', "a file cannot replace the pool's root directory");
     if (!run.snapshot.full && this.parts.metadataStore.features.has('s3'))
       run.omit(
@@ -94,6 +96,16 @@ export class Restore {
     for (const { lock } of this.#copies.values()) await lock?.();
     await this.parts.changes.settled();
     return { ...run.progress };
+  }
+
+  /** Returns false unless the path lies in a bucket that has moved. @param rows the inodes at the end of the path */
+  async #restoreMoved(rows: readonly InodeRow[], path: Path): Promise<boolean> {
+    const run = this.#run;
+    const [{ moved }, at] = [run.options, rows.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined)];
+    const [saved, source] = [this.#buckets.savedAt(rows[at]?.ino ?? 0), rows.at(-1)];
+    if (!run.inPlace || saved === undefined || source === undefined || moved === undefined || !(await moved.has(saved))) return false;
+    await new MovedKeys(run, this.#paths, moved, saved, path.length - (rows.length - 1 - at)).restore(source, path, rows.slice(at, -1));
+    return true;
   }
 
   /** Returns the inodes on a path in the snapshot, beginning with the root. */
@@ -244,7 +256,8 @@ export class Restore {
       await run.trying(place.path, async () => {
         // The entry would hide the mount's own directory, and with it the snapshots.
         if (ino === ROOT_INO && source.ino !== ROOT_INO && entry.name === CONTROL_NAME) refuse('EINVAL', 'the name is reserved');
-        await this.#restore(await this.#source(entry.ino), place);
+        const row = await this.#source(entry.ino);
+        if (!(await this.#restoreMoved([row], place.path))) await this.#restore(row, place);
       });
     }
     // A deletion of the snapshot may have shortened the listing.
@@ -262,7 +275,10 @@ export class Restore {
 
   /** Makes an existing directory the S3 object that it was. */
   async #copyObject(source: InodeRow, ino: Ino, { parent, name, path }: Place): Promise<void> {
-    if (source.etag === '' || path.length === 0 || (await this.#row(ino)).etag === source.etag) return;
+    if (source.etag === '' || path.length === 0) return;
+    // All such objects are empty, so only their metadata tells two versions apart.
+    const live = { state: this.#live, row: await this.#row(ino) };
+    if (live.row.etag === source.etag && !(await haveOtherXattrs({ state: this.#run.state, row: source }, live, ACCESS_XATTRS))) return;
     const { metadataStore, keyTree } = this.parts;
     await this.#run.step(async (change, now) => {
       const place = await placeOf(change, (at) => metadataStore.buckets.get(at), parent, name);

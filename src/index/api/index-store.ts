@@ -68,8 +68,9 @@ export interface IndexStore {
    * Opens a view of the current state, for callers that read all of it, such as check and export. Commits continue, and take extra disk
    * space until the view is closed. A read of the view fails with EBUSY if too much has been committed since; the caller must then start
    * over.
+   * @param isLong once a view has failed in that way, such a one reads a copy of the index, which no commit ends
    */
-  view(): IndexView;
+  view(isLong?: boolean): IndexView;
   /** Resolves when everything committed up to `position` (default: all so far) is durable. */
   durable(position?: number): Promise<void>;
   /** Position up to which everything is durable. */

@@ -33,7 +33,7 @@ export interface ReadableReplica extends WorkingReplica {
    * Opens a view of everything applied so far.
    * @throws the same errors as `get`
    */
-  view(): ReplicaView;
+  view(isLong?: boolean): ReplicaView;
   /** Gives up a replica that `verify` found damaged, exactly as if a read had met the damage. May not return. */
   discard(damage: string): void;
   /** Writes out what has been applied, so that it survives the process, and releases all files and threads. */

@@ -250,11 +250,20 @@ function leaveWalMode(path: string): void {
   }
 }
 
+/** The source of the next copy, in a transaction. */
+let pinned: SqliteFile | undefined;
+
+function pin(path: string): undefined {
+  pinned = new SqliteFile(path, 'reading', false, keys);
+  pinned.beginReading();
+}
+
 async function copyVerified(from: string, to: string, pages: boolean, alive: () => void): Promise<LogPoint> {
-  const source = new SqliteFile(from, 'reading', false, keys);
+  const [source, isPinned] = [pinned ?? new SqliteFile(from, 'reading', false, keys), pinned !== undefined];
+  pinned = undefined;
   try {
     // The working replica is written meanwhile, and each write would start the copy over.
-    source.beginReading();
+    if (!isPinned) source.beginReading();
     if (source.meta().contents === undefined) throw new DamagedSourceError(`${from} has no row count or checksum total`);
     // A damaged or crafted file may claim to be larger than any disk.
     checkRoom(dirname(to), source.bytes());
@@ -352,6 +361,8 @@ function run(job: Job, alive: () => void): unknown {
     case 'rest':
       release();
       return undefined;
+    case 'pin':
+      return pin(job.path);
     case 'copy':
       return copy(job, alive);
     case 'check':

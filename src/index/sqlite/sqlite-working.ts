@@ -58,6 +58,8 @@ export interface WorkingReplicaOptions {
    * would take over, so an existing file is verified when it is opened, whatever its size.
    */
   readonly onFailed?: (() => void) | undefined;
+  /** Tests lower it. */
+  readonly viewWalBytesMax?: number;
 }
 
 const SHRINK_PAUSE_MS = 50;
@@ -117,6 +119,8 @@ export class SqliteWorkingReplica implements ReadableReplica {
   #cancelWrite: Cancel | undefined;
   /** Those that are open keep the write-ahead file from starting over. */
   readonly #views = new Set<SqliteView>();
+  /** The pool has proved too busy for a view, so the long ones get a copy of the file. */
+  #hasEndedView = false;
   readonly #verifications = new Verifications((call) => this.#calling.enqueue(call));
   /** Writes and the steps of verifications run one at a time. */
   readonly #calling = new Mutex();
@@ -269,7 +273,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     }
   }
 
-  view(): ReplicaView {
+  view(isLong = false): ReplicaView {
     this.#following();
     // What the file may lack lies over it, whether or not the thread writes it meanwhile.
     const layers = [this.#writing, this.#active].flatMap((rows) => (rows === undefined ? [] : [rows.held()]));
@@ -281,6 +285,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
       };
       const view = new SqliteView(this.#path, { point, layers }, close, fail, this.#options.keys);
       this.#views.add(view);
+      if (isLong && this.#hasEndedView) void view.moveToCopy(this.#newThread(), (call) => this.#calling.enqueue(call)).catch(ignoreFailure);
       return view;
     } catch (error) {
       // If the file was deleted, for example, the open connections keep working.
@@ -384,7 +389,11 @@ export class SqliteWorkingReplica implements ReadableReplica {
       const { walBytes } = await this.#calling.enqueue(() =>
         this.#verifications.write((tallies) => this.#worker.request<'write'>({ ...job, tallies })),
       );
-      if (walBytes >= WORKING_VIEW_WAL_BYTES_MAX) for (const view of this.#views) view.giveUp();
+      for (const view of walBytes >= (this.#options.viewWalBytesMax ?? WORKING_VIEW_WAL_BYTES_MAX) ? this.#views : []) {
+        if (view.source !== 'shared') continue;
+        view.giveUp();
+        this.#hasEndedView = true;
+      }
     } catch (error) {
       if (this.#writing === rows && error instanceof OperatingError && refusals.has(error.code)) {
         this.#putOff(error);

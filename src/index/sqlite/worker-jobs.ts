@@ -59,6 +59,8 @@ export type Job =
   | { readonly kind: 'close'; readonly path?: string }
   /** Releases the memory of the last batch. */
   | { readonly kind: 'rest' }
+  /** Fixes the state of a file that the next `copy` gets. */
+  | { readonly kind: 'pin'; readonly path: string }
   /** Copies a replica's file and verifies the copy's rows; `pages`: its page structure too, whatever its size. Answers with its point. */
   | { readonly kind: 'copy'; readonly from: string; readonly to: string; readonly pages: boolean }
   /**
@@ -84,6 +86,7 @@ export interface JobAnswers {
   shrink: boolean;
   close: undefined;
   rest: undefined;
+  pin: undefined;
   copy: LogPoint;
   check: LogPoint | undefined;
   stand: LogPoint;

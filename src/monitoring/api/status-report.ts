@@ -64,6 +64,8 @@ export const problemCodeSchema = v.picklist([
   'secrets-lost',
   'service',
   'target',
+  'undecided',
+  'no-backup',
 ]);
 export type ProblemCode = Infer<typeof problemCodeSchema>;
 

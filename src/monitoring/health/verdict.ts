@@ -51,6 +51,8 @@ export interface OpenPoolFacts {
   readonly targets?: readonly TargetReport[] | undefined;
   /** The access keys whose secrets the pool cannot open. */
   readonly lostSecrets?: number | undefined;
+  /** The name of the pool, if it is a partition whose recovery has not been accepted. It holds up the other partitions too. */
+  readonly undecided?: string | undefined;
 }
 
 export interface ClassFacts extends Partial<Pick<OpenPoolFacts, 'freeBytes' | 'writeRefusal'>> {
@@ -98,11 +100,15 @@ export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems
     ...voterProblems(facts),
     ...(facts.shortfalls ?? []).map((message) => problem('too-little-parity', 'degraded', message)),
     ...spaceProblems(facts),
+    ...(facts.open?.undecided === undefined ? [] : [problem('undecided', 'degraded', undecidedText(facts.open.undecided))]),
     ...(facts.open === undefined ? [] : dataProblems(facts.open)),
   ];
   const problems = WORST_FIRST.flatMap((level) => found.filter(({ health }) => health === level));
   return { health: problems[0]?.health ?? (facts.open === undefined ? 'unknown' : 'good'), problems };
 }
+
+const undecidedText = (pool: string): string =>
+  `The recovery of this partition is not accepted yet, so no key moves and no older data is freed. Check its files, stop all nodes, and run "ostraka recover ${pool} --discard-unknown"`;
 
 function problem(code: ProblemCode, health: HealthProblem['health'], message: string): HealthProblem {
   return { code, health, message: /[.!?]$/.test(message) ? message : `${message}.` };

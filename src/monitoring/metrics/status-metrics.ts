@@ -39,6 +39,8 @@ const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
   'secrets-lost': 0,
   service: 0,
   target: 0,
+  undecided: 0,
+  'no-backup': 0,
 };
 
 const DISK_STATES: readonly ShownDiskState[] = ['online', 'suspect', 'offline', 'failed', 'draining', 'healing'];

@@ -169,8 +169,9 @@ async function reportDedup({ namespace, settings }: Pool): Promise<StatusReport[
   return { enabled: settings.dedup, saved_bytes: saving?.savedBytes ?? null, counted_at: saving?.countedAt ?? null };
 }
 
-function serviceFacts({ pool, targets, audit, s3 }: ReportOptions): Partial<OpenPoolFacts> {
+function serviceFacts({ pool, name, targets, audit, s3 }: ReportOptions): Partial<OpenPoolFacts> {
   return {
+    undecided: pool.log.external !== undefined && pool.namespace.gate.undecided ? name : undefined,
     targets,
     lostSecrets: pool.namespace.objects.accounts.accessKeys().filter(({ unopened }) => unopened !== undefined).length,
     auditFailure: audit?.failure && failureText(audit.failure),

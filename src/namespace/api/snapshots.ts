@@ -4,6 +4,8 @@
  *
  * Paths are lists of names from the pool's root, and names have one character for each byte, as in `Namespace`.
  */
+import type { Extent } from '../../index/schema/extent-row.js';
+import type { Bucket, PutOptions } from './object-store.js';
 import type { SnapshotRow } from '../../index/schema/snapshot-rows.js';
 import type { Attributes, DirectoryEntry, Ino } from './namespace.js';
 
@@ -62,7 +64,26 @@ export interface Omission {
   readonly reason: string;
 }
 
+/** An object as a snapshot has it. */
+export interface SavedObject {
+  readonly size: number;
+  readonly extents: () => Promise<readonly Extent[]>;
+  readonly storageClass: number;
+  /** Its mode or a directory keeps users of the mount out. */
+  readonly isPrivate: boolean;
+  readonly options: PutOptions;
+}
+
+/** The buckets of a cluster that this partition does not have whole. */
+export interface MovedBuckets {
+  /** @throws OperatingError EEXIST if another bucket has the name now */
+  has(saved: Bucket): Promise<boolean>;
+  /** Returns false if the key has this object already. */
+  put(saved: Bucket, key: string, object: SavedObject): Promise<boolean>;
+}
+
 export interface RestoreOptions {
+  readonly moved?: MovedBuckets | undefined;
   /** Is called after each step. If it throws, the restore ends; what was restored stays. */
   readonly onProgress?: (progress: RestoreProgress) => Promise<void> | void;
   /** Is called for a path that cannot be restored, such as one that a locked file or a directory occupies. The restore continues. */

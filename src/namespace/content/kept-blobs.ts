@@ -86,7 +86,7 @@ export class KeptBlobs {
     const { metadataStore, storage } = this.#options;
     return metadataStore.exclusively(() => {
       this.#backedUpBelow = Math.max(this.#backedUpBelow, storage.nextBlob);
-      return { view: metadataStore.index.view(), stamp: ++this.#stamp };
+      return { view: metadataStore.index.view(true), stamp: ++this.#stamp };
     });
   }
 

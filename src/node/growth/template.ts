@@ -1,4 +1,8 @@
-/** What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, and the targets. */
+/** What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, the targets, and the backups of the whole cluster. */
+import { Buffer } from 'node:buffer';
+import { type Backup, Definitions } from '../../backup/definitions.js';
+import { partAddress } from '../../backup/part-address.js';
+import { systemClock } from '../../base/async/clock.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Templates } from '../../cluster/partitions/new-partition.js';
 import { defaultSettings, type StoredSettings } from '../../config/settings.js';
@@ -6,7 +10,9 @@ import type { TargetRow } from '../../index/schema/outbox-rows.js';
 import type { OwnerId } from '../../index/schema/quota-row.js';
 import { settingsRevisionKey } from '../../index/schema/pool-rows.js';
 import type { ClassDefinition } from '../../rewriting/classes/pool-classes.js';
+import { scheduleKey } from '../../pool/jobs/snapshot-scheduler.js';
 import type { Pool } from '../../pool/pool.js';
+import type { SharedWithLeader } from '../partition/shared-settings.js';
 
 interface Template {
   readonly settings: StoredSettings;
@@ -15,9 +21,12 @@ interface Template {
   readonly quotas: ReadonlyMap<OwnerId, { readonly bytesMax: number | null; readonly inodesMax: number | null }>;
   /** Their field `access` is not sealed, because each partition has its own key. */
   readonly targets: readonly TargetRow[];
+  /** An earlier release sends neither of these. The schedule is as its row has it. */
+  readonly backups?: readonly Backup[];
+  readonly schedule?: Uint8Array | undefined;
 }
 
-async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool): Promise<Template> {
+async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool, withSchedule: boolean): Promise<Template> {
   // This entry changes nothing. It lets partition 0 notice an etcd that goes back to before the new partition, even if it is idle (I14).
   await index.transact(async (tx) => {
     const value = await tx.get(settingsRevisionKey());
@@ -36,10 +45,18 @@ async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool)
       ...{ name, kind, address, destination, buckets, backlogMax, generation },
       ...{ access: secrets.open(access), dropped: 0, failed: 0 },
     })),
+    backups: (await new Definitions(index, secrets).all()).filter(
+      ({ whole, target }) => whole !== undefined && target.sealed === undefined,
+    ),
+    schedule: withSchedule ? await index.get(scheduleKey()) : undefined,
   };
 }
 
-async function apply(pool: Pool, { settings, groups, classes, quotas, targets }: Template): Promise<void> {
+async function apply(
+  pool: Pool,
+  partition: number,
+  { settings, groups, classes, quotas, targets, backups = [], schedule }: Template,
+): Promise<void> {
   const { namespace, secrets, diskSet, index } = pool;
   await pool.changeSettings(settings);
   for (const { number } of diskSet.membership.members) await namespace.classes.setGroup([number], groups.get(number) ?? '');
@@ -49,9 +66,30 @@ async function apply(pool: Pool, { settings, groups, classes, quotas, targets }:
     const access = await secrets.seal(target.access);
     await namespace.outbox.delivery.define(target.name, () => ({ ...target, access }));
   }
+  for (const {
+    name,
+    target,
+    whole = '',
+    path,
+    everySeconds,
+    keep,
+    limit,
+    accounts,
+    expiresOthers,
+    parityPercent,
+    verifySeconds,
+  } of backups)
+    await new Definitions(index, secrets).put({
+      ...{ name, whole, path, everySeconds, keep, limit, accounts, expiresOthers, parityPercent, verifySeconds },
+      ...{ target: { ...target, address: partAddress(whole, partition) }, createdSeconds: systemClock.now().seconds, snapshots: [] },
+    });
+  if (schedule !== undefined) await index.transact((tx) => tx.put(scheduleKey(), Buffer.from(schedule)));
   await index.durable();
 }
 
-export function templatesOf(pool: Pool): Templates {
-  return { read: () => read(pool), apply: (template) => apply(pool, template as Template) };
+export function templatesOf(
+  pool: Pool,
+  { partition, shared }: { readonly partition: number; readonly shared: SharedWithLeader | undefined },
+): Templates {
+  return { read: () => read(pool, shared?.scope() === 'all'), apply: (template) => apply(pool, partition, template as Template) };
 }

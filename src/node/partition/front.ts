@@ -11,7 +11,7 @@ import { must } from '../../base/assert.js';
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { Semaphore } from '../../base/async/semaphore.js';
-import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { FileServer } from '../../cluster/files/file-server.js';
@@ -36,14 +36,17 @@ import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 import { createsBucket, type RequestUri } from '../../frontend/s3/protocol/request-uri.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+import type { MovedBuckets } from '../../namespace/api/snapshots.js';
 import type { PoolObjects } from '../../objects/pool-objects.js';
 import { forwardForOperator, forwardForUser, OPERATOR_SERVICE } from './console-front.js';
+import { defineEverywhere } from './definition-requests.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 import type { SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../cluster/loans/loan-service.js';
 import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/range-service.js';
 import { backupScopes } from '../../backup/definitions.js';
+import type { SiteCluster } from '../../backup/site.js';
 import { LenderStores } from './lender-stores.js';
 
 export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 'log'> {
@@ -89,7 +92,7 @@ export async function partitionOf({ operation: { route }, request }: Asked, map:
   return bucket === undefined ? undefined : map.lookUp(bucket);
 }
 
-export class PartitionFront implements RestOfCluster {
+export class PartitionFront implements RestOfCluster, SiteCluster {
   readonly partition: number;
   /** It carries the requests of the console's operator and of the HTTP API, which go to the node as those of a command do. */
   readonly node: ControlRelay;
@@ -250,10 +253,18 @@ export class PartitionFront implements RestOfCluster {
     this.#operatorConnections.close();
   }
 
-  /** Answers a control request for the entire cluster, as its route says. @param local answers it from this partition alone */
-  async control(call: Asked, local: () => Promise<unknown>): Promise<unknown> {
+  /** Answers a control request for the entire cluster, as its route says. @param answer answers it from this partition alone */
+  async control(call: Asked, answer: (request: AnyRequest) => Promise<unknown>): Promise<unknown> {
     const [{ route }, request] = [call.operation, call.request];
-    if (route === undefined || route === 'stores') return local();
+    const local = (): Promise<unknown> => answer(request);
+    if (route === undefined || route === 'stores' || route === 'one' || route === 'each') return local();
+    if (route !== 'accounts' && 'definition' in route) {
+      if ((request.partitions ?? (this.partition === 0 && this.shared?.scope())) !== 'all') return local();
+      return defineEverywhere(route, request, {
+        count: () => this.partitions(),
+        ask: (partition, sent) => (partition === this.partition ? this.#confirmed(answer(sent)) : this.ask(partition, sent)),
+      });
+    }
     if (route !== 'accounts' && 'merge' in route) {
       const answers = [await this.#answerLocally(local)];
       // A partition that is added meanwhile may have copied its definitions before this change.
@@ -294,6 +305,27 @@ export class PartitionFront implements RestOfCluster {
   /** Returns the partition for a new bucket. */
   async #emptiest(): Promise<number> {
     return (await this.byLoad())[0] ?? this.partition;
+  }
+
+  partitions(): number {
+    return this.#options.peers.view.partitions;
+  }
+
+  async otherBuckets(): Promise<string[]> {
+    const lists = await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined).catch(orElse([]))));
+    return [...new Set(lists.flat().map(({ name }) => name))];
+  }
+
+  async mapRevision(): Promise<number> {
+    return (await this.#map.readAll()).entries.reduce((latest, { modRevision }) => Math.max(latest, modRevision), 0);
+  }
+
+  movedBuckets(): MovedBuckets {
+    return this.ranges.moved((partition, name) => this.#caller.call(partition, 'bucket', name));
+  }
+
+  partitionOf(bucket: string): Promise<number | undefined> {
+    return this.#map.lookUp(bucket);
   }
 
   async bucketsOf(user: string): Promise<string[]> {

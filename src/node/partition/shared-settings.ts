@@ -11,6 +11,7 @@ import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { SETTINGS_PREFIX } from '../../cluster/api/keys.js';
 import { decodeRecord, encodeRecord } from '../../cluster/registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../cluster/registry/registry.js';
+import { scopeOf, type Scope } from '../../cluster/registry/scope.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../config/s3-settings.js';
 import type { ClusterAlerts } from '../../monitoring/alerts/event-service.js';
@@ -87,6 +88,7 @@ export function changeSharedSchedule(kv: KeyValueStore, counts: ScheduleChange):
 
 export interface SharedWithLeader extends ClusterAlerts {
   readonly schedule: () => Schedule | undefined;
+  readonly scope: () => Scope;
 }
 
 /** The view keeps its last copy of the registry, so alerts are sent even while etcd is away. */
@@ -95,6 +97,7 @@ export function sharedWithLeader(view: WatchedCluster, keys: PoolKeys | undefine
   return {
     receivers: () => sharedReceivers(view.registry, keys),
     schedule: () => sharedSchedule(view.registry),
+    scope: () => scopeOf(view.registry),
     outages: () => ({
       nodes: [...view.registry.nodes.keys()].filter((node) => !view.registry.alive.has(node)),
       partitions: partitionsOf(view).filter((each) => !isServed(each)),

@@ -34,12 +34,19 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
 export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
   const { registry } = view;
   const { config, nodes, alive } = registry;
+  /** The names of the backups that copy all of a partition. */
+  const backupsOf = new Map<number, string[]>();
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
     const leader = view.leaderOf(partition)?.name ?? null;
     const lagging = holderReports(registry, partition).flatMap(({ node, state }) => (state === 'behind' && node !== leader ? node : []));
     const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
-      const { health, problems, used_bytes, dedup, objects, snapshots, disks_may_fail = null } = await askLeader(peers, partition);
+      const { health, problems, used_bytes, dedup, objects, snapshots, backups, disks_may_fail = null } = await askLeader(peers, partition);
+      if (backups)
+        backupsOf.set(
+          partition,
+          backups.flatMap(({ name, path }) => (path === '/' ? name : [])),
+        );
       return {
         ...place,
         health,
@@ -65,7 +72,14 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
       };
     }
   };
-  const partitions = await Promise.all(partitionsOf(view).map(statusOf));
+  const answers = await Promise.all(partitionsOf(view).map(statusOf));
+  const hasBackup = [...backupsOf.values()].some((names) => names.length > 0);
+  const partitions = answers.map((each): PartitionStatus => {
+    if (!hasBackup || backupsOf.get(each.partition)?.length !== 0) return each;
+    const message = `This partition has no backup, although others have one. "ostraka backup add ${config.name} NAME --all" covers all.`;
+    const problems = [...each.problems, { code: 'no-backup', health: 'degraded', message } as const];
+    return { ...each, health: each.health === 'good' ? 'degraded' : each.health, problems };
+  });
   const offline = [...nodes.keys()].filter((node) => !alive.has(node));
   const full = [...nodes.keys()].filter((node) => alive.get(node)?.full === true);
   const impaired = [...offline, ...full, ...partitions.flatMap((each) => each.lagging_nodes)];

@@ -6,7 +6,9 @@ import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { callsOver, serveCalls, type CallServer, type Calling } from '../../cluster/partitions/calls.js';
 import type { Peers } from '../../cluster/peers/peers.js';
+import { checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { partitionsOf, readRegistry } from '../../cluster/registry/registry.js';
+import { type Scope, scopeOf, setScope } from '../../cluster/registry/scope.js';
 import { partitionFolders, serviceSocket } from '../../config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../monitoring/alerts/limits.js';
 import { chooseReceivers, receiverReport, type Receiver, type ReceiverEdit } from '../../monitoring/alerts/receivers.js';
@@ -48,6 +50,16 @@ export class WholeClusterService implements WholeCluster {
   async stop(): Promise<void> {
     this.#stopping.abort();
     await this.#server?.close();
+  }
+
+  async scope(wanted: Scope | undefined): ReturnType<WholeCluster['scope']> {
+    const { kv, view, cluster } = this.options;
+    if (wanted !== undefined) {
+      if (wanted === 'all') checkNodesKnow(view.registry, 'whole-cluster', 'one name for all partitions');
+      await setScope(kv, wanted);
+      await view.refresh();
+    }
+    return { cluster: cluster.name, partitions: view.partitions, scope: scopeOf(view.registry) };
   }
 
   status(): Promise<ClusterStatus> {

@@ -2,6 +2,7 @@
 import { refuse } from '../../base/errors.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import type { Draft, Owner } from '../../namespace/api/object-store.js';
+import type { SavedObject } from '../../namespace/api/snapshots.js';
 import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
 import { ContentDraft, sealed } from '../../objects/content-draft.js';
 import { blobsOf, classNamed, localExtent, type RangeParts } from './parts.js';
@@ -51,5 +52,21 @@ export async function receiveDraft<T>(
   } finally {
     await draft.close();
     await borrowed.close();
+  }
+}
+
+/** Returns a draft that shares the data of an object in a snapshot. @throws OperatingError EAGAIN if a blob has just been repacked */
+export async function draftOf(parts: RangeParts, { extents, size, storageClass }: SavedObject): Promise<Draft> {
+  const all = await extents();
+  const [held, draft] = [await new ExtentReader(parts).hold(all), new ContentDraft(parts.objects.contentOptions, undefined)];
+  Object.assign(draft, { storageClass, chosenClass: storageClass === 0 ? undefined : storageClass });
+  try {
+    await draft.fillWith(all, size);
+    return draft;
+  } catch (thrown) {
+    await draft.close();
+    throw thrown;
+  } finally {
+    await held.close();
   }
 }

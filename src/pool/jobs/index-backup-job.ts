@@ -8,7 +8,7 @@ import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { ServiceParts } from '../../durability/jobs/parts.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -158,7 +158,9 @@ export class BackupJobs {
    * @throws OperatingError if no disk could store it
    */
   async take(context?: JobContext): Promise<BackupResult> {
-    const result = await this.#write(new Counted(context, this.#options.clock), false);
+    const write = (): Promise<BackupResult> => this.#write(new Counted(context, this.#options.clock), false);
+    // The second view reads a copy of the index.
+    const result = await write().catch((thrown: unknown) => (isErrno(thrown, 'EBUSY') ? write() : Promise.reject(thrown as Error)));
     await this.#expire(this.#options.settings().snapshotKeep, result.name);
     return result;
   }
@@ -258,7 +260,7 @@ export class BackupJobs {
     const { index, diskSet, clock } = this.#options;
     const path = exportPath(context.options);
     await checkReplaceable(path);
-    const view = index.view();
+    const view = index.view(true);
     try {
       const about = aboutView(view, diskSet, clock);
       await index.durable(view.position);

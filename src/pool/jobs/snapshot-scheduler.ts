@@ -15,7 +15,7 @@ import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
 const POLL_MS = 15_000;
 
 /** The row is among the operator's settings, so a recovery of the index keeps the present schedule. */
-const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
+export const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
 
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;

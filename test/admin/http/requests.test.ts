@@ -11,7 +11,7 @@ import { ApiRig, CONSOLE, EVERYTHING } from './rig.js';
 
 /** Each step has a thousand items. */
 const countDown = operation({
-  ...{ name: 'count-down', summary: 'Take steps', access: 'token' },
+  ...{ name: 'count-down', route: 'one', summary: 'Take steps', access: 'token' },
   request: { left: v.number(), changes: v.boolean() },
   answer: v.object({ items: v.array(v.number()), left: v.number() }),
   changes: ({ changes }) => changes,

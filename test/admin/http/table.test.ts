@@ -10,6 +10,7 @@ import { ApiRig, EVERYTHING } from './rig.js';
 const greet = operation({
   name: 'greet',
   summary: 'Greet someone',
+  route: 'one',
   access: 'token',
   changes: true,
   request: { whom: v.string(), secret: v.optional(v.string()) },
@@ -19,7 +20,7 @@ const greet = operation({
 });
 
 const expire = operation({
-  ...{ name: 'expire', summary: 'Let a token expire', access: 'token', changes: true },
+  ...{ name: 'expire', summary: 'Let a token expire', route: 'one', access: 'token', changes: true },
   request: { name: v.string() },
   answer: v.unknown(),
   run: ({ pool, clock }, { name }) =>
@@ -54,6 +55,18 @@ t.test('an added operation is served on the socket and over HTTP, and is recorde
   t.match((await rig.send('openapi.json', undefined)).body, { paths: { '/api/v1/greet': { post: { summary: 'Greet someone' } } } });
 });
 
+t.test('each operation on a pool declares how it spans the partitions of a cluster', async (t) => {
+  const namesOf = (chosen: (each: Operation) => boolean): string[] => operations.all.filter(chosen).map(({ name }) => name);
+  t.same(
+    namesOf(({ on, route }) => (on === 'pool') !== (route !== undefined)),
+    [],
+  );
+  t.same(
+    namesOf(({ route }) => typeof route === 'object' && 'definition' in route),
+    namesOf(({ request }) => 'partitions' in request),
+  );
+});
+
 t.test('each operation is refused without a token, and with an unknown or expired one', async (t) => {
   const token = await rig.token('old', { scope: EVERYTHING });
   t.equal((await rig.send('status', token)).status, 200);
@@ -65,7 +78,10 @@ t.test('each operation is refused without a token, and with an unknown or expire
 });
 
 t.test('each operation is refused out of scope', async (t) => {
-  t.same(await refusing(await rig.token('other', { scope: ['greet'] }), 403), names);
+  t.same(
+    await refusing(await rig.token('other', { scope: ['greet'] }), 403),
+    names.filter((name) => name !== 'cluster-scope'),
+  );
   const token = await rig.token('some', { scope: ['token-*', 'lock-set', 'stop'] });
   const among = ['stop', 'stop-progress', 'lock-set', 'lock-tree', 'lock-show', 'token-list', 'token-create'];
   t.same(await refusing(token, 403, among), ['stop-progress', 'lock-show', 'token-create']);

@@ -70,7 +70,9 @@ async function warnOfPartitions({ folders, output, pool, remote }: Session): Pro
   const isPartition = (name: string): boolean => name.replace(/\.\d+$/, '') === cluster || name === cluster;
   const others = cluster === undefined ? [] : (await definedPools(folders)).filter((name) => name !== pool && isPartition(name));
   if (others.length > 0)
-    output.warning(`this backup covers one partition of the cluster. Each of these needs its own: ${others.join(', ')}.`);
+    output.warning(
+      `this backup covers one partition of the cluster. Each of these needs its own: ${others.join(', ')}. One backup with --all covers them all.`,
+    );
 }
 
 export const add = remoteCommand('add', "define a backup to a directory, an S3 store or another machine's pool", {
@@ -150,7 +152,8 @@ first point of each, and the newest.`,
     return { ...opened, key: repository?.key, answer: await client.request(request) };
   });
   const { warnings = [], recovery, ...report } = answer;
-  output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);
+  if (report.cluster_target === undefined) output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);
+  else output.line(`Backup "${name}" copies all partitions of cluster "${pool}", also later ones, to ${report.cluster_target}.`);
   if (every === undefined || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
   if (every !== undefined)
     output.line(unmounted ? 'Its schedule runs only while the pool is mounted or served.' : 'Its first run begins in a few seconds.');
@@ -161,5 +164,5 @@ first point of each, and the newest.`,
   warnOfReplacedKey(session, key, recovery?.key_fingerprint ?? null);
   await warnOfKeyFile(session, file, address);
   if (recovery !== undefined) await warnOfService(session, recovery);
-  await warnOfPartitions(session);
+  if (report.cluster_target === undefined) await warnOfPartitions(session);
 });

@@ -47,6 +47,7 @@ is 10 if the copy lacks files, which the command names.`,
     `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}".`,
   );
   output.result({ pool, name, ...result });
+  return result.bucket_map;
 });
 
 const check = remoteCommand('check', 'prove that a backup restores', {

@@ -43,11 +43,12 @@ fingerprint with that on the recovery sheet.`,
   examples: ['--from /mnt/usb/nas --backup-key-file key'],
 }).action(async (session, { from: address, backupKeyFile: file }) => {
   if (isSshAddress(address)) refuse('EINVAL', 'a backup over ssh has no key');
-  const { readCurrentSlot, readRepositoryHeader } = await import('../../../backup/repository/open-repository.js');
+  const { findRepository, readCurrentSlot } = await import('../../../backup/repository/open-repository.js');
   const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
-  const key = await unlock(session, await readRepositoryHeader(options), file);
+  const { header, ...found } = await findRepository(options);
+  const key = await unlock(session, header, file);
   const fingerprint = slotFingerprint(key.slot ?? refuse('EINVAL', 'the backup at this address is not encrypted'));
-  const current = await readCurrentSlot(options, key);
+  const current = await readCurrentSlot({ ...options, ...found }, key);
   const currentFingerprint = current === undefined ? null : slotFingerprint(current);
   session.output.line(`The key opens the backup. Its fingerprint is ${fingerprint}.`);
   warnOfReplacedKey(session, key, currentFingerprint);

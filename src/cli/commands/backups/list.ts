@@ -63,9 +63,14 @@ async function pointsAt(session: Session, address: string, file: string | undefi
     return withDestination({ address }, options, (destination) => destination.points());
   }
   const credentials = ownCredentials(session, address);
-  const { readRepositoryHeader } = await import('../../../backup/repository/open-repository.js');
-  const key = await unlock(session, await readRepositoryHeader({ ...options, address, credentials }), file);
-  return withDestination({ address, credentials, key }, options, async (destination) => {
+  const { findRepository } = await import('../../../backup/repository/open-repository.js');
+  const found = await findRepository({ ...options, address, credentials });
+  const key = await unlock(session, found.header, file);
+  if (found.address !== address)
+    session.output.note(
+      'This is the backup of a cluster, and these are the points of partition 0. For another, add /partition-N to the path of the address.',
+    );
+  return withDestination({ address: found.address, credentials, key }, options, async (destination) => {
     for (const point of (await destination.unreadablePoints?.()) ?? [])
       session.output.warning(`the record of point ${point} is missing or damaged.`);
     return destination.points();

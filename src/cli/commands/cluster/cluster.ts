@@ -55,6 +55,7 @@ import {
 } from './etcd-options.js';
 import { etcdCommands } from './etcd.js';
 import { partitionCommands } from './partition.js';
+import { scope } from './scope.js';
 
 const PEER_PORT = 9400;
 
@@ -480,4 +481,4 @@ Example:
     --disk 's3://big/c?endpoint=https://h3:9100' --zone h3
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400
   ostraka cluster status big`,
-}).of([init, join, status, move, partitionCommands, etcdCommands, leave]);
+}).of([init, join, status, move, scope, partitionCommands, etcdCommands, leave]);

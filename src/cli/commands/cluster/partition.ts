@@ -1,6 +1,6 @@
 /** `ostraka cluster partition`: adds partitions to a running cluster. */
 import { systemClock } from '../../../base/async/clock.js';
-import { refuse } from '../../../base/errors.js';
+import { ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseCount } from '../../../base/values/number.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
@@ -13,7 +13,9 @@ import { findDefinition, nameTaken, readDefinition } from '../../../config/pool-
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { beginAction } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
 import { invalid } from '../../shared/parameters.js';
+import { askDaemon } from '../../shared/with-pool.js';
 import { withEtcd } from './etcd-options.js';
 
 const POLL_MS = 100;
@@ -35,6 +37,14 @@ async function awaitLeaders(kv: KeyValueStore): Promise<void> {
     if (systemClock.monotonicMs() > endMs)
       refuse('ETIMEDOUT', `partition ${waiting} has no leader yet`, `See "ostraka cluster status ${config.name}" and the nodes' logs.`);
   }
+}
+
+/** A backup of the whole cluster covers a new partition, but one of a single partition does not. */
+async function withoutBackup(context: Context, name: string): Promise<string[]> {
+  const { partitions = [] } = (await askDaemon(context, name, { verb: 'status-all' }).catch(ignoreFailure)) ?? {};
+  return partitions.flatMap(({ pool, problems }) =>
+    problems.flatMap(({ code, message }) => (code === 'no-backup' ? `${pool}: ${message}` : [])),
+  );
 }
 
 const add = command('add', 'add a partition to a running cluster', {
@@ -71,6 +81,7 @@ partition cannot be removed. An interrupted command can be repeated, and with
       await beginAction(context, name, 'cluster-partition-add', { partition: each })('ok');
       await awaitLeaders(kv);
     }
+    if (added.length > 0) warnings.push(...(await withoutBackup(context, name)));
     output.warnings(warnings);
     output.line(`Cluster "${name}" has ${plural(total, 'partition')}.`);
     if (added.length > 0)

@@ -1,0 +1,182 @@
+/**
+ * Decides which partitions of a cluster a command covers. `NAME.N` is one partition. The name alone stands for all of them in a cluster of
+ * the scope "all", and otherwise for partition 0 unless the command has `--all`.
+ */
+import type { Client } from '../../admin/operations.js';
+import { asOperatingError, crashOnBug, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
+import { partitionName, partitionNames } from '../../cluster/api/partition-name.js';
+import { findDefinition, isPoolName } from '../../config/pool-definition.js';
+import type { Context } from './context.js';
+import { exitCodeOf } from './exit-codes.js';
+import type { Output } from './output.js';
+import { askDaemon } from './with-pool.js';
+
+/** The commands whose operations have the route `each` or `definition`, by what they do for a whole cluster. All others need nothing. */
+const SPANS = {
+  /** The command runs for one partition after another. */
+  each: /^(scrub|heal|rebalance|dedup|check|sync|tasks|class (list|convert)|index (backup|place)|(lost|quota) list|backup (run|list|check))$/,
+  /** It does so too, but the path or the snapshot need not exist in all of them. */
+  found: /^(lock|where|class (set|show)|snapshot (diff|restore|rollback)|lost (put-back|give-up))$/,
+  /** The first partition that has the path or the backup is enough. */
+  first: /^(quota (set|show|clear)|backup sheet)$/,
+  /** The command has an option `--all` that covers the cluster. */
+  own: /^(status|events|audit|alert (add|list|remove|test)|snapshot (create|list|hold|delete|schedule))$/,
+  /** The daemon passes the definition on. */
+  defines: /^(settings|class (define|remove)|disk group|backup (add|remove|change-key))$/,
+  /** The result of the command is a file, a stream or a point of one partition. */
+  single: /^(send|iostat|index (export|import)|backup forget)$/,
+};
+export type Span = keyof typeof SPANS;
+
+export const spanOf = (title: string): Span | undefined => (Object.keys(SPANS) as Span[]).find((span) => SPANS[span].test(title));
+
+/** These act on the entire cluster, so the name of a partition must not reach them as that of the cluster. */
+const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;
+
+interface Cluster {
+  readonly cluster: string;
+  readonly partitions: number;
+  readonly scope: 'all' | 'one';
+}
+
+/** Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell what they can. */
+async function clusterOf(context: Context, pool: string | undefined): Promise<Cluster | undefined> {
+  const { folders, remote } = context;
+  const unanswered = (thrown: unknown): undefined => void crashOnBug(thrown);
+  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(unanswered);
+  const find = async (name = '') => (isPoolName(name) ? await findDefinition(folders, name).catch(ignoreFailure) : undefined);
+  const cluster = (await find(pool))?.cluster?.name;
+  if (cluster === undefined) return undefined;
+  const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(unanswered);
+  let partitions = 1;
+  while (answer === undefined && (await find(partitionName(cluster, partitions)))?.cluster?.name === cluster) partitions++;
+  return answer ?? { cluster, partitions, scope: 'one' };
+}
+
+/** Returns the name of the pool if the text is `CLUSTER.0`. */
+export async function firstPartition(context: Context, title: string, text: unknown): Promise<string | undefined> {
+  const name = typeof text === 'string' && !NEEDS_CLUSTER.test(title) ? /^(.+)\.0$/.exec(text)?.[1] : undefined;
+  if (name === undefined || !isPoolName(`${name}.0`)) return undefined;
+  if (context.remote !== undefined) return (await clusterOf(context, undefined))?.cluster === name ? name : undefined;
+  const [own, base] = await Promise.all([`${name}.0`, name].map((each) => findDefinition(context.folders, each).catch(ignoreFailure)));
+  return own === undefined && base?.cluster?.name === name ? name : undefined;
+}
+
+export interface Reach {
+  /** The partitions, if the command covers all. */
+  readonly pools?: readonly string[];
+  /** What a definition says of its partitions. Without it, the daemon goes by the scope. */
+  readonly partitions?: 'all' | 'one';
+}
+
+/** A command has the option for `all` partitions, the very `name` of its pool, or another spelling, which means `one` partition. */
+export type Asked = 'all' | 'name' | 'one';
+
+export async function reachOf(context: Context, title: string, pool: string, asked: Asked): Promise<Reach> {
+  const span = spanOf(title);
+  if (span === undefined || pool === '' || (span === 'own' && asked === 'all')) return {};
+  const found = await clusterOf(context, pool);
+  if (asked === 'all' && found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
+  if (found === undefined) return {};
+  const { cluster, partitions, scope } = found;
+  if (asked === 'all' && cluster !== pool)
+    refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${cluster}".`);
+  if (cluster !== pool) return {};
+  if (asked === 'one') return scope === 'all' ? { partitions: 'one' } : {};
+  if (asked === 'name' && scope === 'one') {
+    const option =
+      span === 'single'
+        ? `The others are ${cluster}.1 and so on`
+        : `For all of them, add --all${/^(lost|quota) /.test(title) ? '-partitions' : ''}`;
+    if (partitions > 1 && span !== 'own') context.output.note(`This covers only partition 0 of ${partitions}. ${option}.`);
+    return {};
+  }
+  if (span === 'single' && partitions > 1)
+    refuse('EINVAL', `"ostraka ${title}" takes one partition`, `Give one of ${cluster}.0 to ${cluster}.${partitions - 1}.`);
+  return { pools: partitionNames({ name: cluster, partitions }), partitions: 'all' };
+}
+
+/** Returns a client whose requests for definitions name their partitions. */
+export async function scopedClient(client: Client, partitions: 'all' | 'one'): Promise<Client> {
+  const { operations } = await import('../../admin/operations.js');
+  const isScoped = (verb: string): boolean => Object.hasOwn(operations.get(verb)?.request ?? {}, 'partitions');
+  return {
+    get path() {
+      return client.path;
+    },
+    set path(path) {
+      client.path = path;
+    },
+    request: (request) => client.request(isScoped(request.verb) ? { ...request, partitions } : request),
+    close: () => client.close(),
+  };
+}
+
+interface Pass {
+  readonly documents: object[];
+  readonly failed: Map<string, OperatingError>;
+  readonly absent: OperatingError[];
+  /** What the runs have returned. */
+  readonly marks: Set<unknown>;
+}
+
+async function runPass(
+  output: Output,
+  span: Span,
+  pools: readonly string[],
+  run: (pool: string, output: Output) => Promise<unknown>,
+): Promise<Pass> {
+  const pass: Pass = { documents: [], failed: new Map(), absent: [], marks: new Set() };
+  let hasPrinted = false;
+  for (const [partition, pool] of pools.entries()) {
+    let [json, hasHeading] = ['', pools.length === 1 || span === 'first'];
+    const own = output.filtered((text, isResult) => {
+      if (isResult && output.wantsJson) return void (json += text);
+      if (!hasHeading && hasPrinted) output.line();
+      if (!hasHeading) output.remark(output.colours.bold(`Partition ${pools[0]}.${partition}:`));
+      hasHeading = hasPrinted = true;
+      return text;
+    });
+    try {
+      pass.marks.add(await run(pool, own).finally(() => own.endProgress()));
+      const document: unknown = json === '' ? {} : JSON.parse(json);
+      pass.documents.push({ pool, partition, ...(Array.isArray(document) ? { items: document } : (document as object)) });
+      if (span === 'first') break;
+    } catch (thrown) {
+      // A usage error is the same for all partitions.
+      if (thrown instanceof Error && thrown.name === 'CommanderError') throw thrown;
+      const error = asOperatingError(thrown);
+      if (span !== 'each' && error.code === 'ENOENT') pass.absent.push(error);
+      else pass.failed.set(`${pools[0]}.${partition}`, error);
+    }
+  }
+  return pass;
+}
+
+/**
+ * Runs a command for each partition, also if it fails for some. A command that must cover every key returns a mark of the bucket map. If
+ * the marks differ, keys may have moved to a partition that was already done, and all run once more.
+ */
+export async function runInPartitions(
+  { output }: Context,
+  span: Span,
+  pools: readonly string[],
+  run: (pool: string, output: Output) => Promise<unknown>,
+): Promise<void> {
+  let pass = await runPass(output, span, pools, run);
+  if ([...pass.marks].filter((mark) => typeof mark === 'string').length > 1) {
+    output.note('Buckets have changed their partitions meanwhile, so the command runs once more.');
+    pass = await runPass(output, span, pools, run);
+  }
+  const { documents, failed, absent } = pass;
+  const [first = absent[0], ...rest] = failed.values();
+  if (first !== undefined && documents.length === 0 && rest.every(({ message }) => message === first.message) && failed.size !== 1)
+    throw first;
+  if (first !== undefined && pools.length === 1) throw first;
+  output.result({ cluster: pools[0], partitions: documents, failed: [...failed].map(([pool, { message }]) => ({ pool, error: message })) });
+  for (const [pool, error] of failed) {
+    output.note(`The command has failed for partition ${pool}:`);
+    output.error(error);
+    process.exitCode = exitCodeOf(error);
+  }
+}

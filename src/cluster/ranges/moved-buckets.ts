@@ -1,0 +1,72 @@
+/** Writes the objects of a snapshot to the partitions that own their keys now. */
+import { isDeepStrictEqual } from 'node:util';
+import { isSplit, rangeOf } from '../../base/data/bucket-layout.js';
+import { isErrno, refuse } from '../../base/errors.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
+import { ACL_ENTRY, type Bucket, type Metadata, ObjectError } from '../../namespace/api/object-store.js';
+import type { MovedBuckets, SavedObject } from '../../namespace/api/snapshots.js';
+import { toBytes } from '../../objects/keys.js';
+import { draftOf, sendDraft } from '../../partitioning/ranges/moved-drafts.js';
+import { BACKOFF, KEY_WAIT_MS } from './limits.js';
+import type { RangeContext } from './protocol.js';
+
+const withoutAcl = (metadata: Metadata): Metadata => new Map([...metadata].filter(([name]) => name !== ACL_ENTRY));
+
+/** @param bucketIn returns a partition's copy of a bucket */
+export function movedBuckets(
+  context: RangeContext,
+  bucketIn: (partition: number, name: string) => Promise<Bucket | undefined>,
+): MovedBuckets {
+  const { parts, layouts, call, clock, partition } = context;
+  const live = new Map<string, Bucket>();
+  const write = async (to: number, bucket: Bucket, key: string, object: SavedObject): Promise<boolean> => {
+    const { options } = object;
+    const present = await call(to, 'head', { bucket, key, version: undefined });
+    if (present?.etag === options.etag && isDeepStrictEqual(withoutAcl(present.metadata), withoutAcl(options.metadata))) return false;
+    if (object.isPrivate)
+      refuse('EPERM', 'it was private in the mount, which it cannot be in a bucket that has moved; give --to or --old-permissions');
+    const draft = await draftOf(parts, object);
+    try {
+      const own = to === partition ? parts.objects.buckets.get(bucket.name) : undefined;
+      if (own !== undefined) await parts.objects.put(own, key, draft, options);
+      else
+        await sendDraft(parts, draft, (moved) =>
+          call(to, 'put', {
+            bucket,
+            key,
+            draft: { ...moved, from: partition, epoch: parts.epoch },
+            options: { ...options, precondition: undefined },
+          }),
+        );
+      return true;
+    } finally {
+      await draft.close();
+    }
+  };
+  return {
+    async has({ name, createdSeconds }) {
+      const layout = (await layouts.find(name))?.layout;
+      if (layout === undefined || (!isSplit(layout) && layout.primary === partition)) return false;
+      const bucket = parts.objects.buckets.get(name) ?? (await bucketIn(layout.primary, name));
+      if (bucket?.createdSeconds !== createdSeconds)
+        refuse(
+          'EEXIST',
+          `the name "${name}" now belongs to another bucket, in partition ${layout.primary}`,
+          'Restore the files to another path with --to.',
+        );
+      live.set(name, bucket);
+      return true;
+    },
+    async put(saved, key, object) {
+      const [bucket, endMs] = [live.get(saved.name) ?? saved, clock.monotonicMs() + KEY_WAIT_MS];
+      for (let failures = 1; ; failures++)
+        try {
+          return await write(rangeOf((await layouts.read(bucket.name)).layout, toBytes(key)).partition, bucket, key, object);
+        } catch (thrown) {
+          const isMoving = thrown instanceof ObjectError && ['KeyMoved', 'KeyMoving'].includes(thrown.reason);
+          if (!(isMoving || isErrno(thrown, 'EAGAIN')) || clock.monotonicMs() > endMs) throw thrown;
+          await clock.sleep(backoffMs(BACKOFF, failures));
+        }
+    },
+  };
+}

@@ -1,0 +1,103 @@
+/** Tests what the name of a cluster stands for in commands, before and after its operator has switched to all partitions. */
+import { join } from 'node:path';
+import * as s3 from '@aws-sdk/client-s3';
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
+import { Writer } from '../../support/cluster/writer.js';
+
+interface Each<T> {
+  partitions: (T & { pool: string })[];
+  failed: unknown[];
+}
+
+void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
+  const { store, nodes } = await loopbackCluster(t, 1, ['--lease', '30', '--partitions', '2']);
+  const node = must(nodes[0], 'it has joined');
+  const ostraka = (...words: string[]) => node.ostraka(words);
+  const classesOf = async (pool: string): Promise<string> => (await ostraka('class', 'list', pool)).stdout;
+  await node.leads(1);
+  const { client } = await Writer.create(t, node, ['box']);
+  await ostraka('bucket', 'move', CLUSTER, 'box', '--to', '0');
+  for (const Key of ['a', 'dir/a', 'dir/z', 'z']) await client.send(new s3.PutObjectCommand({ Bucket: 'box', Key, Body: Key }));
+
+  await t.test('means partition 0 at first, and says so', async (t) => {
+    t.match((await ostraka('class', 'define', CLUSTER, 'FIRST')).stderr, /only partition 0 of 2/);
+    await ostraka('class', 'define', CLUSTER, 'BOTH', '--all');
+    t.match(await classesOf(`${CLUSTER}.1`), /BOTH/);
+    t.notMatch(await classesOf(`${CLUSTER}.1`), /FIRST/);
+    await ostraka('class', 'remove', CLUSTER, 'FIRST', '--all');
+    t.match(await node.json('tasks', CLUSTER, '--all'), { partitions: [{ pool: CLUSTER }, { pool: `${CLUSTER}.1` }] });
+    await ostraka('user', 'list', CLUSTER, '--all');
+    await t.rejects(ostraka('scrub', `${CLUSTER}.1`, '--all'), /only one partition/);
+  });
+
+  await t.test('a backup of one partition does not pass for one of the cluster', async (t) => {
+    await ostraka('bucket', 'split', CLUSTER, 'box', '--at', 'dir/m', '--to', '1');
+    await ostraka('backup', 'add', CLUSTER, 'part', '--to', store.address('part'), '--unencrypted');
+    await ostraka('backup', 'run', CLUSTER, 'part');
+    t.match(await node.json('status', CLUSTER, '--all'), { health: 'degraded', partitions: [{}, { problems: [{ code: 'no-backup' }] }] });
+    t.match(
+      (await ostraka('backup', 'restore', CLUSTER, '--from', 'part', '--into', 'half')).stderr,
+      /"box" was split.*lacks the keys from "dir\/m" on/,
+    );
+    await ostraka('backup', 'remove', CLUSTER, 'part');
+  });
+
+  await t.test('means all partitions after the switch, also later ones', async (t) => {
+    await ostraka('cluster', 'scope', CLUSTER, 'all');
+    await ostraka('settings', CLUSTER, 'scrub-interval=7d');
+    await ostraka('snapshot', 'schedule', CLUSTER, '--daily', '3');
+    await ostraka('backup', 'add', CLUSTER, 'far', '--to', join(node.folder, 'backup'), '--unencrypted');
+    await t.rejects(
+      ostraka('backup', 'add', CLUSTER, 'some', '--to', store.address('some'), '--unencrypted', '--path', 'box'),
+      /all files/,
+    );
+    t.notMatch((await ostraka('cluster', 'partition', 'add', CLUSTER)).stderr, /no backup/);
+    for (const pool of [`${CLUSTER}.1`, `${CLUSTER}.2`]) {
+      t.match((await ostraka('settings', pool, 'scrub-interval')).stdout, /7 ?d/);
+      t.match(await node.json('snapshot', 'schedule', pool), { daily: 3 });
+    }
+    const ran = await node.json<Each<{ is_full: boolean }>>('backup', 'run', CLUSTER, 'far');
+    t.same([ran.partitions.map((each) => each.is_full), ran.failed], [[true, true, true], []]);
+    t.match(
+      (await ostraka('scrub', CLUSTER, '--watch')).stdout,
+      /Partition near\.0:[^]*No record is damaged[^]*Partition near\.2:[^]*No record/,
+    );
+    t.match(await node.json('status', CLUSTER), { health: 'good', partitions: [{}, {}, {}] });
+    await t.rejects(ostraka('index', 'export', CLUSTER, join(node.folder, 'export')), /takes one partition/);
+  });
+
+  await t.test('NAME.0 is one partition', async (t) => {
+    await ostraka('settings', `${CLUSTER}.0`, 'scrub-interval=9d');
+    t.match((await ostraka('settings', CLUSTER)).stderr, /other settings than partition 0: 1, 2/);
+    t.match(await node.json('status', `${CLUSTER}.0`), { pool: CLUSTER, disks: Array });
+  });
+
+  await t.test('a path is found in any partition, and in its backup', async (t) => {
+    t.match(await node.json('where', CLUSTER, '/box/z'), { partitions: [{ pool: `${CLUSTER}.1` }] });
+    await t.rejects(ostraka('where', CLUSTER, '/box/none'), /exist|no such/i);
+    await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--path', 'box/dir', '--into', 'dir');
+    await ostraka('backup', 'restore', CLUSTER, '--from', join(node.folder, 'backup'), '--path', 'box/z', '--into', 'file');
+    for (const path of ['/dir/a', '/dir/z', '/file/z']) await t.resolves(ostraka('where', `${CLUSTER}.0`, path));
+    await t.rejects(ostraka('backup', 'restore', `${CLUSTER}.2`, '--from', 'far', '--path', 'box', '--into', 'box'), /S3 would not show/);
+  });
+
+  await t.test('keys that moved between the points of two partitions come from an earlier one', async (t) => {
+    await ostraka('bucket', 'move', CLUSTER, 'box', '--to', '2');
+    for (const pool of [`${CLUSTER}.0`, `${CLUSTER}.1`]) await ostraka('backup', 'run', pool, 'far');
+    t.match((await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--into', 'gap')).stderr, /"box" moved during the backup/);
+    for (const key of ['a', 'dir/a', 'dir/z', 'z']) await t.resolves(ostraka('where', `${CLUSTER}.0`, `/gap/box/${key}`));
+  });
+
+  await t.test('a partition that fails does not hide the others', async (t) => {
+    await ostraka('backup', 'remove', `${CLUSTER}.1`, 'far');
+    const { code, stdout } = await node.ostraka(['backup', 'run', CLUSTER, 'far', '--json'], true);
+    t.not(code, 0);
+    t.match(JSON.parse(stdout), { partitions: [{ partition: 0 }, { partition: 2 }], failed: [{ pool: `${CLUSTER}.1` }] });
+    await ostraka('backup', 'remove', CLUSTER, 'far');
+    t.notMatch((await ostraka('backup', 'list', CLUSTER)).stdout, /far/);
+  });
+  t.notMatch(await node.logs(), /internal error/);
+});
