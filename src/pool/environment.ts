@@ -78,7 +78,7 @@ export interface PoolEnvironment {
   /** Opens the journal. Its `recover` returns the entries that an earlier process left since the last reboot. */
   openJournal(): Promise<Journal>;
   /** Creates an empty directory for an extra witness. Undefined if there is no place for one. */
-  readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
+  readonly makeWitness: ((number: DiskNumber) => Promise<string | undefined>) | undefined;
   /** See `MembershipChangerOptions`. Simulated disks share no device. */
   readonly sharedDevices?: (diskSet: DiskSet) => Promise<number[][]>;
   /** Frees the journal's memory. Call it after the journal is closed and all its entries are on the disks. */
@@ -150,6 +150,8 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     },
     sharedDevices: (diskSet) => membersSharingDevices(diskSet, folders.state),
     async makeWitness(number) {
+      // The state directory of a server lies on one of its disks, which would get a second vote and a second share of the key.
+      if (definition.server !== undefined) return undefined;
       // An earlier pool of this name may have left one with this number.
       const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;
       await makePrivateDirectory(directory);

@@ -1,11 +1,17 @@
 /** Makes the root credentials of `ostraka server` an S3 administrator and the console's operator, in place of the previous ones. */
+import * as v from 'valibot';
+import { text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { encodeSetting, jsonSetting, rootKeysKey } from '../../index/schema/pool-rows.js';
 import type { Accounts, AccountView } from '../../namespace/api/accounts.js';
 import { checkOperator, type OperatorAccount } from '../access/operator-account.js';
 import { changeUser } from './users.js';
 
 /** The S3 user has one name whatever its key is called, so its buckets keep their owner when the credentials change. */
 export const ROOT_USER = 'root';
+
+const ROOT_KEYS_MAX = 100;
 
 function isCurrent(accounts: AccountView, id: string, secret: string): boolean {
   const [key, user] = [accounts.accessKey(id), accounts.user(ROOT_USER)];
@@ -14,7 +20,13 @@ function isCurrent(accounts: AccountView, id: string, secret: string): boolean {
 }
 
 /** It writes nothing if the credentials are in force, so a pool that is full or read-only can be served. @throws OperatingError */
-export async function setRoot(accounts: Accounts, operator: OperatorAccount, name: string, password: string): Promise<void> {
+export async function setRoot(
+  index: IndexStore,
+  accounts: Accounts,
+  operator: OperatorAccount,
+  name: string,
+  password: string,
+): Promise<void> {
   checkOperator(name, password);
   const previous = await operator.name();
   const owner = accounts.accessKey(name)?.user ?? ROOT_USER;
@@ -23,9 +35,13 @@ export async function setRoot(accounts: Accounts, operator: OperatorAccount, nam
   if (previous === undefined && accounts.user(ROOT_USER)?.policies.includes('admin') === false)
     refuse('EEXIST', `the pool has a user "${ROOT_USER}" who is no administrator`, 'Delete that user, or run "ostraka user set --admin".');
   try {
-    if (!isCurrent(accounts, name, password) || (previous ?? name) !== name)
+    const known = (await jsonSetting(index, rootKeysKey(), v.array(text))) ?? [];
+    const all = [...new Set([name, previous ?? name, ...known])].slice(0, ROOT_KEYS_MAX);
+    // The row comes first, so that no key exists without it.
+    if (!known.includes(name)) await index.transact((tx) => tx.put(rootKeysKey(), encodeSetting(JSON.stringify(all))));
+    if (!isCurrent(accounts, name, password) || all.some((id) => id !== name && accounts.accessKey(id)?.user === ROOT_USER))
       await accounts.edit((edit) => {
-        for (const id of new Set([name, previous ?? name])) if (edit.accessKey(id)?.user === ROOT_USER) edit.deleteKey(id);
+        for (const id of all) if (edit.accessKey(id)?.user === ROOT_USER) edit.deleteKey(id);
         changeUser(edit, ROOT_USER, { admin: true, disabled: false, reuseName: true });
         edit.addKey({ id: name, secret: password, user: ROOT_USER });
       });

@@ -15,6 +15,7 @@ import { probeDisksNow, memberNamed, membersOf } from '../api/members.js';
 import { operation, type Parsed } from '../api/operation.js';
 import { diskFields, outageAnswerSchema, changeOutage } from './outages.js';
 import { previewNewDisk } from './preview.js';
+import { refuseBareDirectories } from './bare-directories.js';
 
 const diskAnswerSchema = v.object({
   disk: v.object({ ...diskFields, state: v.picklist(['active', 'draining', 'failed']) }),
@@ -37,6 +38,10 @@ async function prepare(host: Host): Promise<MembershipChanger> {
   return members;
 }
 
+async function refuseBare({ isServer }: Host, directory: string): Promise<void> {
+  if (isServer && !isStoreAddress(directory)) await refuseBareDirectories([directory], 'The pool is unchanged.');
+}
+
 export const diskOperations = [
   operation({
     name: 'disk-add',
@@ -49,6 +54,7 @@ export const diskOperations = [
     async run(host, request) {
       const [{ pool }, members] = [host, await prepare(host)];
       const added = newDiskOf(request);
+      await refuseBare(host, added.directory);
       const warnings = await host.checkNewDisk(pool, added.directory, added.zone);
       const member = await joinAt(pool, added.directory, () => members.add(added));
       // Shards that had no disk to go to can now be rebuilt.
@@ -95,6 +101,7 @@ export const diskOperations = [
       const { number, zone } = memberNamed(pool, request.disk);
       const newGroup = request.group === undefined ? undefined : parseGroup(request.group);
       const added = { directory: normalised(request.directory), zone: undefined, group: newGroup };
+      await refuseBare(host, added.directory);
       const warnings = await host.checkNewDisk(pool, added.directory, zone, number);
       const member = await joinAt(pool, added.directory, () => members.replace(number, added, request.force));
       await startJob(pool, 'heal');

@@ -32,6 +32,10 @@ export interface Evidence {
   /** Identifies the present keys of the pool, and of each encrypted backup. */
   readonly poolKeys: string | undefined;
   readonly backupKeys: ReadonlyMap<string, string>;
+  /** Says of some disks and backups, by their addresses, why they will not last. */
+  readonly fleeting?: ReadonlyMap<string, string>;
+  /** The names and addresses of this machine. */
+  readonly ownHosts?: readonly string[];
 }
 
 /** A dismissal lasts while the point has the same `cause`. */
@@ -50,13 +54,21 @@ function open(cause: string, message: string, command: string | null = null, act
   return { state: 'open', message, command: command && `ostraka ${command}`, action, cause };
 }
 
-function redundancy({ status }: Evidence): Verdict {
+function redundancy({ status, now, fleeting }: Evidence): Verdict {
   const { pool, problems, disks_may_fail: spare = 0, survival } = status;
   const [worst] = problems;
   if (worst !== undefined) {
-    const cause = JSON.stringify([problems.map(({ code }) => code), status.disks.filter(({ present }) => !present).map(({ id }) => id)]);
+    // The same fault may have ended and returned, so its dismissal ends with the daemon and with the day.
+    const when = [status.log?.epoch, Math.floor(now / DAY_SECONDS)];
+    const cause = JSON.stringify([
+      problems.map(({ code }) => code),
+      status.disks.filter(({ present }) => !present).map(({ id }) => id),
+      when,
+    ]);
     return open(cause, `The pool is ${status.health}. ${worst.message}`, `status ${pool}`, 'disks');
   }
+  for (const { path, number } of status.disks.filter((disk) => fleeting?.has(disk.path)))
+    return open(path, `The disk ${path} ${fleeting?.get(path)}.`, `disk replace ${pool} ${number} NEW`, 'disks');
   const sentence = survivalSentence(status);
   if (survival?.known !== true) return open('unknown', sentence, `status ${pool}`);
   if (survival.on_one_device)
@@ -146,9 +158,11 @@ function coverage({ status: { pool, backups } }: Evidence): Verdict | undefined 
   return open(paths, `${message} Files without one are lost with the machine.`, addBackup(pool), 'backup-add');
 }
 
-function backupState({ status: { pool }, now }: Evidence, backup: BackupReport): Verdict {
+function backupState({ status: { pool }, now, fleeting }: Evidence, backup: BackupReport): Verdict {
   const { name, last_good: good, last_failure: failure, every_seconds: every } = backup;
   const [run, warnings] = [`backup run ${pool} ${name}`, backupWarnings(backup, pool).join(' ')];
+  const flaw = fleeting?.get(backup.target);
+  if (flaw !== undefined) return open(backup.target, `Backup "${name}" ${flaw}.`, addBackup(pool), 'backup-add');
   if (warnings !== '')
     return open(JSON.stringify([backup.damage?.points, backup.risks]), warnings, `backup check ${pool} ${name}`, 'backups');
   if (failure !== null) return open(`failed ${good?.at}`, `Backup "${name}" has failed: ${failure.message}.`, run, 'backups');
@@ -161,16 +175,18 @@ function backupState({ status: { pool }, now }: Evidence, backup: BackupReport):
   return open(isOld ? `manual ${good.at}` : 'manual', `${age}, but runs only on request.`, run, 'backups');
 }
 
-function isElsewhere(address: string): boolean {
-  if (isDirectoryAddress(address)) return false;
+function isElsewhere(address: string, { fleeting, ownHosts = [] }: Evidence): boolean {
+  if (isDirectoryAddress(address) || fleeting?.has(address) === true) return false;
   const url = address.startsWith('s3://') ? (new URLSearchParams(address.split('?')[1]).get('endpoint') ?? 'https://s3') : address;
-  return !URL.canParse(url) || !isLoopbackHost(new URL(url).hostname);
+  const host = URL.canParse(url) ? new URL(url).hostname : '';
+  return host === '' || !(isLoopbackHost(host) || ownHosts.includes(host.replace(/^\[|\]$/g, '').toLowerCase()));
 }
 
-function offSite({ status: { pool, backups } }: Evidence): Verdict | undefined {
+function offSite(evidence: Evidence): Verdict | undefined {
+  const { pool, backups } = evidence.status;
   const whole = backups?.filter(({ path }) => path === '/') ?? [];
   const candidates = whole.length > 0 ? whole : (backups ?? []);
-  const remote = candidates.filter(({ target }) => isElsewhere(target));
+  const remote = candidates.filter(({ target }) => isElsewhere(target, evidence));
   const good = remote.find(({ last_good: copy, overdue }) => copy !== null && !overdue);
   if (good !== undefined) return covered(`Backup "${good.name}" is on another machine. Only you know whether that is in another building.`);
   // The point of that backup is open.

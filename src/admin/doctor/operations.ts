@@ -1,15 +1,35 @@
 /** The operations that report what could still lose a pool's files, and that dismiss such a point. */
+import { hostname, networkInterfaces } from 'node:os';
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { asOperatingError, orElse, refuse } from '../../base/errors.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { isDirectoryAddress } from '../../disk/object/directory-address.js';
+import { parseStoreAddress } from '../../disk/s3/address.js';
 import { digestOf } from '../../frontend/console/api/secrets.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { dismissedKey, encodeSetting, jsonSetting } from '../../index/schema/pool-rows.js';
 import type { Host } from '../api/host.js';
 import { operation } from '../api/operation.js';
+import { fleetingDirectories } from '../disks/bare-directories.js';
 import type { Finding } from './examine.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
+
+/** Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the server. */
+async function isInOwnBucket({ store }: Host, address: string): Promise<boolean> {
+  const { bucket: name, prefix } = parseStoreAddress(address);
+  const bucket = store.buckets.get(name);
+  const options = { prefix: `${prefix && `${prefix}/`}ostraka-backup.`, delimiter: '', after: '', limit: 1 };
+  return bucket !== undefined && (await store.list(bucket, options)).objects.length > 0;
+}
+
+async function fleetingPlaces(host: Host, addresses: readonly string[]): Promise<Map<string, string>> {
+  const found = await fleetingDirectories(addresses.filter(isDirectoryAddress), host.isServer);
+  for (const address of addresses.filter(isStoreAddress))
+    if (await isInOwnBucket(host, address).catch(orElse(false))) found.set(address, 'lies in a bucket of this pool, and is lost with it');
+  return found;
+}
 
 async function findings(host: Host): Promise<Finding[]> {
   const { pool, clock, backups, events, scheduler } = host;
@@ -27,6 +47,8 @@ async function findings(host: Host): Promise<Finding[]> {
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
     backupKeys: new Map(backupKeys),
+    fleeting: await fleetingPlaces(host, [...status.disks.map(({ path }) => path), ...definitions.map(({ target }) => target.address)]),
+    ownHosts: [hostname().toLowerCase(), ...Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address))],
   });
 }
 

@@ -111,6 +111,9 @@ export const operatorKey = (): Buffer => settingKey('console-operator');
 /** This row holds the points that the operator has dismissed in `ostraka doctor`. */
 export const dismissedKey = (): Buffer => settingKey('doctor-dismissed');
 
+/** This row lists the access keys that have been the root credentials of `ostraka server`. An older index may still have them. */
+export const rootKeysKey = (): Buffer => settingKey('server-root-keys');
+
 /** This row holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
 export const serverSettingsKey = (): Buffer => settingKey('server-settings');
 

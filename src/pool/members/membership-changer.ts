@@ -40,7 +40,7 @@ export interface MembershipChangerOptions extends Pick<ServiceParts, 'diskSet' |
   /** Returns the number of blobs that could not be read without this disk. */
   readonly blobsThatNeed: (disk: DiskNumber) => Promise<number>;
   /** Creates an empty directory for a new witness. Undefined if the environment has no place for one. */
-  readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
+  readonly makeWitness: ((number: DiskNumber) => Promise<string | undefined>) | undefined;
   /** Returns the groups of members that share a device. The number after the last stands for a new witness. */
   readonly sharedDevices: () => Promise<number[][]>;
   /** Called with the current membership at the start and after each change. */

@@ -41,6 +41,13 @@ t.test('only what the operator must judge is open', async (t) => {
   t.equal(open({}, { poolKeys: 'a', backupKeys: new Map([['far', 'b']]) }), 'pool-key backup-key:far');
 });
 
+t.test('a place that will not last, or is this machine, covers nothing', async (t) => {
+  const { target } = backup;
+  t.equal(open({}, { fleeting: new Map([[target, 'is in memory']]) }), 'backup:far off-site');
+  t.equal(open(withBackup({ target: 's3://b/p?endpoint=http://192.0.2.7:9000' }), { ownHosts: ['192.0.2.7'] }), 'off-site');
+  t.equal(open({ disks: [{ path: '/a', number: 1 }] }, { fleeting: new Map([['/a', 'is in memory']]) }), 'redundancy');
+});
+
 t.test('disks', async (t) => {
   for (const change of [
     { disks_may_fail: 0 },

@@ -30,33 +30,36 @@ t.test('a full pool starts on a new machine, and can be emptied', { skip }, asyn
   t.equal(await server.stop(), 0);
 });
 
-t.test('the server outlives the disk that holds its state', { skip }, async (t) => {
-  const server = await TestServer.create(t, { disks: 3, loopBytes: 512 * MiB, fileSystem: 'xfs' });
-  const { disks, mountpoint, root } = server.place;
-  await server.start([...disks, '--bucket', 'data', '--mount', mountpoint]);
-  await server.put('before', 'old');
-  await run('xfs_io', ['-x', '-c', 'shutdown', disks[0] ?? '']);
-  const stateFolder = async (): Promise<string> =>
-    (JSON.parse(await readFile(join(root, 'config/main.json'), 'utf8')) as { server: { stateFolder: string } }).server.stateFolder;
-  let count = 0;
-  const hasMoved = async (): Promise<boolean> => {
-    await server.put(`k${count++}`, 'x').catch(String);
-    return (await stateFolder()) === `${disks[1]}/ostraka.state`;
-  };
-  await until('the state has moved', hasMoved, 120_000);
-  const endpoint = async () => (await server.json<StatusReport>('status', 'main').catch(() => undefined))?.s3?.endpoint ?? '';
-  await until('S3 is back', async () => (server.endpoint = await endpoint()) !== '', 120_000);
-  await server.put('after', 'new');
-  t.same([await server.get('before'), await readFile(join(mountpoint, 'data/after'), 'utf8')], ['old', 'new']);
-  t.match(await server.json('status', 'main'), { health: 'degraded', problems: { length: 2, 1: { code: 'disk-offline' } } });
-  t.equal(await server.stop(), 0);
-});
+for (const fileSystem of ['xfs', 'ext4'] as const)
+  t.test(`the server outlives the ${fileSystem} disk that holds its state`, { skip }, async (t) => {
+    const server = await TestServer.create(t, { disks: 3, loopBytes: 512 * MiB, fileSystem });
+    const { disks, mountpoint, root } = server.place;
+    await server.start([...disks, '--bucket', 'data', '--mount', mountpoint]);
+    await server.put('before', 'old');
+    await run('xfs_io', ['-x', '-F', '-c', 'shutdown', disks[0] ?? '']);
+    const stateFolder = async (): Promise<string> =>
+      (JSON.parse(await readFile(join(root, 'config/main.json'), 'utf8')) as { server: { stateFolder: string } }).server.stateFolder;
+    let count = 0;
+    const hasMoved = async (): Promise<boolean> => {
+      await server.put(`k${count++}`, 'x').catch(String);
+      return (await stateFolder()) === `${disks[1]}/ostraka.state`;
+    };
+    await until('the state has moved', hasMoved, 120_000);
+    const endpoint = async () => (await server.json<StatusReport>('status', 'main').catch(() => undefined))?.s3?.endpoint ?? '';
+    await until('S3 is back', async () => (server.endpoint = await endpoint()) !== '', 120_000);
+    await server.put('after', 'new');
+    t.same([await server.get('before'), await readFile(join(mountpoint, 'data/after'), 'utf8')], ['old', 'new']);
+    t.match(await server.json('status', 'main'), { health: 'degraded', problems: { length: 2, 1: { code: 'disk-offline' } } });
+    t.equal(await server.stop(), 0);
+  });
 
 t.test('one of two directories is served read-only, and recovered as the guide says', async (t) => {
   const server = await TestServer.create(t, { disks: 2 });
   const [lost = '', kept = ''] = server.place.disks;
   await server.start([lost, kept, '--bucket', 'data']);
   await server.put('kept', 'x'.repeat(100_000));
+  await server.ostraka(['scrub', 'main', '--watch']);
+  t.match(await server.json('status', 'main'), { disks: { length: 2 }, voters: { length: 2 } }, 'no disk gets a second vote');
   await server.replaceMachine();
   await rename(lost, `${lost}-away`).then(() => mkdir(lost));
   t.match(await server.ostraka(['server', lost, kept], { OSTRAKA_ROOT_PASSWORD: 'another password' }), { stderr: /previous credentials/ });
@@ -70,6 +73,10 @@ t.test('one of two directories is served read-only, and recovered as the guide s
     ['recover', 'main', '--yes'],
   ])
     t.match(await server.ostraka(words), { code: 0 });
+  await server.start(undefined, { OSTRAKA_ROOT_USER: 'boss', container: 'oci' });
+  await t.rejects(server.get('kept'), { name: 'InvalidAccessKeyId' }, 'the recovery has not kept the old root key');
+  t.match(await server.ostraka(['disk', 'replace', 'main', lost, lost]), { stderr: /no volume/ });
+  await server.stop();
   await server.start();
   t.match(await server.ostraka(['disk', 'replace', 'main', lost, lost, '--watch']), { code: 0 });
   await server.put('new', 'x');

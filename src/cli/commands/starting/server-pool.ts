@@ -4,24 +4,20 @@
  */
 import { mkdir, readdir, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { isContainer, refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
-import { shellWord } from '../../../base/printable.js';
 import { formatCode, type Code } from '../../../base/values/code.js';
-import { configuredMountpoints } from '../../../config/fstab.js';
 import { dataPlaces, definedPools, findDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
 import { newestState } from '../../../config/state-on-disks.js';
 import { withDirectory } from '../../../disk/identity/disk-opener.js';
 import { findPools, type FoundPool } from '../../../disk/identity/find-pools.js';
 import { STATE_DIRECTORY } from '../../../disk/identity/superblock-file.js';
 import { isMarked } from '../../../disk/identity/unfinished.js';
-import { liesIn } from '../../../disk/object/directory-address.js';
 import { placeOpener } from '../../../disk/places.js';
-import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
-import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { createPool } from '../../../pool/offline/create-pool.js';
 import { findForeignDisks } from '../../../pool/pool-disks.js';
 import type { Context } from '../../shared/context.js';
@@ -63,26 +59,6 @@ async function refuseMinio(directories: readonly string[]): Promise<void> {
         disk,
         hint: 'Nothing was changed. Start this server on empty directories, keep MinIO running, and copy its buckets with "ostraka migrate".',
       });
-}
-
-/** A new pool on a bare mount point, or in a container's own files, would hide the real one and be lost. */
-export async function refuseBareDirectories(directories: readonly string[]): Promise<void> {
-  const [mounts, physical] = [await mountTable(), await pathResolver()];
-  const real = async (path: string): Promise<string> => (await physical(path)).path;
-  const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
-  const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter((point) => point !== '/' && !isMounted(point));
-  // The image and most runtimes set this variable. A shell in a development container may well use its own files.
-  const isContainer = process.pid === 1 || Boolean(process.env.container);
-  for (const disk of directories) {
-    const path = await real(disk);
-    const bare = unmounted.find((point) => liesIn(path, point));
-    if (bare !== undefined) refuse('ENXIO', `the disk of ${bare} is not mounted`, `No pool was created. Run: mount ${shellWord(bare)}`);
-    if (isContainer && (mountOf(mounts, path)?.mountpoint ?? '/') === '/')
-      throw new OperatingError('ENXIO', 'this directory is no volume, so its data would be lost with the container', {
-        disk,
-        hint: 'No pool was created. Mount a volume there.',
-      });
-  }
 }
 
 const ownState = (): string | undefined => (process.env.OSTRAKA_STATE_DIR ? resolve(process.env.OSTRAKA_STATE_DIR) : undefined);
@@ -151,6 +127,8 @@ async function adopt({ folders, output }: Context, wanted: WantedPool, { members
 /** @throws OperatingError */
 export async function serverPool(context: Context, wanted: WantedPool): Promise<PoolDefinition> {
   const all = [...wanted.directories, ...(wanted.witness ?? [])];
+  // The daemon has another pid.
+  if (isContainer()) process.env.container ||= 'oci';
   await refuseMinio(all);
   const { pools, failures } = await findPools(placeOpener(), all);
   const isUnfinished = async ({ found }: FoundPool): Promise<boolean> =>

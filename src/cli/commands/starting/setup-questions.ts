@@ -15,7 +15,8 @@ import type { Context } from '../../shared/context.js';
 import type { Given } from '../../shared/parameters.js';
 import { formatSize } from '../../shared/values.js';
 import { MAIL, parseSmtpServer } from '../monitoring/mail-options.js';
-import { expandDirectories, refuseBareDirectories } from './server-pool.js';
+import { refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
+import { expandDirectories } from './server-pool.js';
 
 export const DEFAULT_SNAPSHOTS = 'hourly=24,daily=30,monthly=12';
 export const DEFAULT_SCRUB = '30d';

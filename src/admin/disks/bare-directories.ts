@@ -1,0 +1,42 @@
+/** Finds the directories that stand where a disk or a volume belongs, or that would not outlast the machine's memory. */
+import { OperatingError, refuse } from '../../base/errors.js';
+import { shellWord } from '../../base/printable.js';
+import { configuredMountpoints } from '../../config/fstab.js';
+import { liesIn } from '../../disk/object/directory-address.js';
+import { type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { pathResolver } from '../../frontend/fuse/physical-path.js';
+
+/** The image and most runtimes set this variable. A shell in a development container may well use its own files. */
+export const isContainer = (): boolean => process.pid === 1 || Boolean(process.env.container);
+
+const isNoVolume = (mounts: readonly MountEntry[], path: string): boolean =>
+  isContainer() && (mountOf(mounts, path)?.mountpoint ?? '/') === '/';
+
+/** A disk on a bare mount point, or in a container's own files, would hide the real one and be lost. @throws OperatingError ENXIO */
+export async function refuseBareDirectories(directories: readonly string[], outcome = 'No pool was created.'): Promise<void> {
+  const [mounts, physical] = [await mountTable(), await pathResolver()];
+  const real = async (path: string): Promise<string> => (await physical(path)).path;
+  const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
+  const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter((point) => point !== '/' && !isMounted(point));
+  for (const disk of directories) {
+    const path = await real(disk);
+    const bare = unmounted.find((point) => liesIn(path, point));
+    if (bare !== undefined) refuse('ENXIO', `the disk of ${bare} is not mounted`, `${outcome} Run: mount ${shellWord(bare)}`);
+    if (isNoVolume(mounts, path))
+      throw new OperatingError('ENXIO', 'this directory is no volume, so its data would be lost with the container', {
+        disk,
+        hint: `${outcome} Mount a volume there.`,
+      });
+  }
+}
+
+/** Says for each directory that will not last why that is so. @param needsVolume the files of a container do not count */
+export async function fleetingDirectories(directories: readonly string[], needsVolume: boolean): Promise<Map<string, string>> {
+  const [mounts, physical, found] = [await mountTable(), await pathResolver(), new Map<string, string>()];
+  for (const directory of directories) {
+    const { path } = await physical(directory);
+    if (/^(tmpfs|ramfs)$/.test(mountOf(mounts, path)?.type ?? '')) found.set(directory, 'is in memory, so a reboot loses it');
+    else if (needsVolume && isNoVolume(mounts, path)) found.set(directory, 'is on no volume, so it is lost with the container');
+  }
+  return found;
+}
