@@ -22,7 +22,7 @@ import { DecodeError } from '../../base/data/bytes.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
+import { crashOnBug, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../../base/owned-files.js';
 import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
@@ -463,7 +463,12 @@ export class SqliteWorkingReplica implements ReadableReplica {
     this.#options.log('error', 'the working replica failed', { path: this.#path, error: failure.message });
     this.#release();
     const damaged = isDamage(error) || (error instanceof JobError && error.damaged === 'own');
-    if (damaged) for (const suffix of ['', '-wal', '-shm']) rmSync(this.#path + suffix, { force: true });
+    try {
+      if (damaged) for (const suffix of ['', '-wal', '-shm']) rmSync(this.#path + suffix, { force: true });
+    } catch (thrown) {
+      // The disk itself has failed. The next daemon verifies whatever it finds.
+      crashOnBug(thrown);
+    }
     this.#options.onFailed?.();
     return failure;
   }
