@@ -61,7 +61,7 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Why the pool is not healthy, the worst problem first. */
       problems: ReadonlyArray<{
-        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target";
+        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
@@ -405,6 +405,8 @@ export interface Operations {
       /** This field and the next are null while the pool is closed, and if they cannot be read. */
       backups?: ReadonlyArray<{
         name: string;
+        /** The address of the backup of the whole cluster, if this is a part of one. */
+        cluster_target?: string;
         /** A directory, or an ssh:// or s3:// address. It holds no secret. */
         target: string;
         /** The directory that is copied, from the root of the pool. */
@@ -617,6 +619,8 @@ export interface Operations {
         scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
       };
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       settings?: {
@@ -1183,6 +1187,29 @@ export interface Operations {
       open: number;
     };
   };
+  /** Report the number of a cluster's partitions, and what its name stands for. */
+  'cluster-scope': {
+    request: Record<string, never>;
+    answer: {
+      cluster: string;
+      partitions: number;
+      /** The name stands for `all` partitions, or for `one`, which is partition 0. */
+      scope: "all" | "one";
+    };
+  };
+  /** Change what a cluster's name stands for. */
+  'cluster-scope-set': {
+    request: {
+      /** The name stands for `all` partitions, or for `one`, which is partition 0. */
+      scope: "all" | "one";
+    };
+    answer: {
+      cluster: string;
+      partitions: number;
+      /** The name stands for `all` partitions, or for `one`, which is partition 0. */
+      scope: "all" | "one";
+    };
+  };
   /** Report the health and space of all partitions of a cluster. */
   'status-all': {
     request: Record<string, never>;
@@ -1205,7 +1232,7 @@ export interface Operations {
         error: string | null;
         /** The worst few. The status of the partition has all. */
         problems: ReadonlyArray<{
-          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target";
+          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;
@@ -1690,6 +1717,8 @@ export interface Operations {
   'dedup-set': {
     request: {
       enabled: boolean;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: Record<string, never>;
   };
@@ -1698,6 +1727,8 @@ export interface Operations {
     request: {
       /** 0 turns the schedule off. */
       days?: number;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       days: number;
@@ -1833,6 +1864,8 @@ export interface Operations {
           is_full: boolean;
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
+          /** In a cluster: if two partitions give the same text, no key has moved between their snapshots. */
+          bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
           /** It is absent if no file lacks anything. */
@@ -1912,6 +1945,8 @@ export interface Operations {
       compression?: number;
       /** A group of disks, or an empty text for all disks. */
       disks?: string;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       name: string;
@@ -1931,6 +1966,8 @@ export interface Operations {
   'class-remove': {
     request: {
       name: string;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: Record<string, never>;
   };
@@ -1999,6 +2036,8 @@ export interface Operations {
     request: {
       group: string;
       disks: ReadonlyArray<string>;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       group: string | null;
@@ -2516,6 +2555,8 @@ export interface Operations {
         monthly?: number;
         yearly?: number;
       };
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       /** How many periods of each kind keep a snapshot. */
@@ -2536,6 +2577,8 @@ export interface Operations {
     answer: {
       backups: ReadonlyArray<{
         name: string;
+        /** The address of the backup of the whole cluster, if this is a part of one. */
+        cluster_target?: string;
         /** A directory, or an ssh:// or s3:// address. It holds no secret. */
         target: string;
         /** The directory that is copied, from the root of the pool. */
@@ -2730,9 +2773,13 @@ export interface Operations {
       verifyEvery?: number;
       /** The default is false. */
       replace?: boolean;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       name: string;
+      /** The address of the backup of the whole cluster, if this is a part of one. */
+      cluster_target?: string;
       /** A directory, or an ssh:// or s3:// address. It holds no secret. */
       target: string;
       /** The directory that is copied, from the root of the pool. */
@@ -2848,6 +2895,8 @@ export interface Operations {
         salt: string;
         key: string;
       };
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       recovery: {
@@ -2874,6 +2923,8 @@ export interface Operations {
       name: string;
       /** The default is false. */
       keepSnapshots?: boolean;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
     };
     answer: {
       name: string;
@@ -2967,6 +3018,8 @@ export interface Operations {
           is_full: boolean;
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
+          /** In a cluster: if two partitions give the same text, no key has moved between their snapshots. */
+          bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
           /** It is absent if no file lacks anything. */
@@ -3083,6 +3136,8 @@ export interface Operations {
           is_full: boolean;
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
+          /** In a cluster: if two partitions give the same text, no key has moved between their snapshots. */
+          bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
           /** It is absent if no file lacks anything. */
@@ -3197,6 +3252,8 @@ export interface Operations {
           is_full: boolean;
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
+          /** In a cluster: if two partitions give the same text, no key has moved between their snapshots. */
+          bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
           /** It is absent if no file lacks anything. */
@@ -3351,6 +3408,8 @@ export interface Operations {
           is_full: boolean;
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
+          /** In a cluster: if two partitions give the same text, no key has moved between their snapshots. */
+          bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
           /** It is absent if no file lacks anything. */
@@ -3464,6 +3523,8 @@ export interface Operations {
           is_full: boolean;
           /** The run has first completed an interrupted transfer. */
           resumed: boolean;
+          /** In a cluster: if two partitions give the same text, no key has moved between their snapshots. */
+          bucket_map?: string;
           expired_points: number;
           repaired_objects?: number;
           /** It is absent if no file lacks anything. */

@@ -48,7 +48,7 @@ class Cluster {
         name: 'box',
         owner: '',
         creator: owner,
-        versioning: { state: 'enabled', objectLock: false },
+        versioning: { state: 'enabled' },
       });
       const rig = new BucketRig(machine.pool, objects, bucket);
       for (const round of ['old', 'new'])
@@ -157,7 +157,7 @@ void t.test('other files, a part of the tree, and an interrupted restore', async
     Object.keys(await fresh.tree(...path)).filter((name) => !name.includes('box'));
   await cluster.vault.write('unrelated');
   cluster.vault.faults = { breaksAfterSentBytes: 2_500_000 };
-  await t.rejects(cluster.restore(fresh), { hint: /Repeat the command/ });
+  await t.rejects(cluster.restore(fresh), { code: 'ECONNRESET', hint: /Repeat the command/ });
   cluster.vault.faults = {};
   await cluster.restore(fresh);
   t.same(await versionsIn(fresh), expected(ownerIn(layout)));
