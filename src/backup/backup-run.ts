@@ -19,7 +19,7 @@ import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Delivery, Destination } from './destination.js';
 import { Verification } from './verification.js';
-import { watchOwnership } from './whole/part-record.js';
+import { watchOwnership } from './part-record.js';
 
 /** An interrupted transfer that does not fit is dropped once the present files need less than this share of its room. */
 const SMALLER_SHARE = 0.9;

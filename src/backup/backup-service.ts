@@ -21,7 +21,7 @@ import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
 import type { Delivered, Destination, DestinationOptions } from './destination.js';
 import { Verification } from './verification.js';
-import { partAddress } from './part-address.js';
+import { partAddress } from './transfer/part-address.js';
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. */
 const POLL_MS = 5000;

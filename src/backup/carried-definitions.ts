@@ -15,7 +15,7 @@ import { rowAt } from '../history/mirrors/tree-states.js';
 import { SavedState } from '../history/snapshots/saved-state.js';
 import type { Backup } from './definitions.js';
 import { type Site, stored } from './site.js';
-import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './whole/part-record.js';
+import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './part-record.js';
 
 /** With its escapes, this fits into one message of a session over ssh. */
 const DEFINITIONS_BYTES_MAX = 3 * MiB;

@@ -13,7 +13,7 @@ import { findingsSchema, repositoryKeySchema } from './repository/api.js';
 import { PERIODS } from '../pool/jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../pool/limits.js';
 import { sealedDestination } from '../pool/secrets/plain-rows.js';
-import { ownedSchema } from './whole/part-record.js';
+import { ownedSchema } from './part-record.js';
 import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backup-report.js';
 
 export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));

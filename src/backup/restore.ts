@@ -8,9 +8,9 @@ import { incompleteOf, type ReceiveResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Destination, Download } from './destination.js';
 import { parseDefinitions } from './carried-definitions.js';
-import { chooseParts, type OpenPart } from './whole/choose-parts.js';
-import { joinedDownload } from './whole/joined-download.js';
-import { partNotes } from './whole/part-record.js';
+import { chooseParts, type OpenPart } from './choose-parts.js';
+import { joinedDownload } from './joined-download.js';
+import { partNotes } from './part-record.js';
 
 export type RestoreOptions = PointChoice & PlanOptions;
 

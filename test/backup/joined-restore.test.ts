@@ -6,7 +6,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
 import { type Layout, rangeOf, reassigned, wholeLayout } from '../../src/base/data/bucket-layout.js';
-import { partAddress } from '../../src/backup/part-address.js';
+import { partAddress } from '../../src/backup/transfer/part-address.js';
 import { restoreCluster, type RestoreOptions } from '../../src/backup/restore.js';
 import type { ReceiveResult } from '../../src/backup/results.js';
 import { parseSshAddress } from '../../src/backup/ssh/address.js';

@@ -4,7 +4,7 @@ import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { asOperatingError, orElse, refuse } from '../../base/errors.js';
 import type { Destination } from '../../backup/destination.js';
 import { normaliseDestination, openDestination } from '../../backup/open-destination.js';
-import { partAddress } from '../../backup/part-address.js';
+import { partAddress } from '../../backup/transfer/part-address.js';
 import type { Definer } from '../../backup/restored-definitions.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
 import { parseAccess } from '../../targets/access.js';
@@ -62,7 +62,7 @@ export const restoreOperations = [
       await refuseForeignBucket(host, options.into);
       const [{ restore, restoreCluster }, { pointsOfPart }] = await Promise.all([
         import('../../backup/restore.js'),
-        import('../../backup/whole/choose-parts.js'),
+        import('../../backup/choose-parts.js'),
       ]);
       const { site } = backups;
       return TransferTask.begin(host, connection, async (work) => {

@@ -6,7 +6,7 @@ import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { backupReportSchema } from '../../backup/backup-report.js';
 import { type DestinationAccess, keepSchema } from '../../backup/definitions.js';
 import { normaliseDestination, destinationsOverlap } from '../../backup/open-destination.js';
-import { partAddress } from '../../backup/part-address.js';
+import { partAddress } from '../../backup/transfer/part-address.js';
 import { formatKeep, parseKeep } from '../../backup/retention.js';
 import { isSshAddress } from '../../backup/ssh/address.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../backup/repository/api.js';

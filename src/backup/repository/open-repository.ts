@@ -5,7 +5,7 @@ import { isDirectoryAddress } from '../../disk/object/directory-address.js';
 import { DirectoryClient } from '../../disk/directory-client.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { Risk, VersionedClient } from '../../disk/s3/versioned-client.js';
-import { partAddress } from '../part-address.js';
+import { partAddress } from '../transfer/part-address.js';
 import type { Repository, Point, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
 import { readBarriers } from './barriers.js';
 import { Check } from './check.js';

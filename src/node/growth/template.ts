@@ -1,7 +1,7 @@
 /** What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, the targets, and the backups of the whole cluster. */
 import { Buffer } from 'node:buffer';
 import { type Backup, Definitions } from '../../backup/definitions.js';
-import { partAddress } from '../../backup/part-address.js';
+import { partAddress } from '../../backup/transfer/part-address.js';
 import { systemClock } from '../../base/async/clock.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Templates } from '../../cluster/partitions/new-partition.js';

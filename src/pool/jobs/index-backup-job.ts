@@ -160,7 +160,10 @@ export class BackupJobs {
   async take(context?: JobContext): Promise<BackupResult> {
     const write = (): Promise<BackupResult> => this.#write(new Counted(context, this.#options.clock), false);
     // The second view reads a copy of the index.
-    const result = await write().catch((thrown: unknown) => (isErrno(thrown, 'EBUSY') ? write() : Promise.reject(thrown as Error)));
+    const result = await write().catch((thrown: unknown) => {
+      if (!isErrno(thrown, 'EBUSY')) throw thrown;
+      return write();
+    });
     await this.#expire(this.#options.settings().snapshotKeep, result.name);
     return result;
   }

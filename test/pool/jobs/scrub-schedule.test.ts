@@ -24,7 +24,7 @@ t.test('a step starts a scrub only if one is due, and leaves a paused one alone'
     let count = 0;
     const jobs = { isActive: () => isActive, history: () => runs, start: async () => void count++ };
     const clock = { now: () => ({ seconds: 100 * DAY, nanoseconds: 0 }) };
-    await scrubSchedule({ jobs, clock: clock as never, settings: () => ({ scrubIntervalMs: days * DAY * 1000 }) }).step(false);
+    await scrubSchedule({ jobs, clock, settings: () => ({ scrubIntervalMs: days * DAY * 1000 }) }).step(false);
     return count;
   };
   const last = run('done', 90, 91);

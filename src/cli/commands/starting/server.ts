@@ -145,7 +145,10 @@ Example:
     );
   } catch (error) {
     launched?.stop();
-    if (!stopping.signal.aborted) throw await Promise.resolve(launched?.ended).then(() => error);
+    if (!stopping.signal.aborted) {
+      await launched?.ended;
+      throw error;
+    }
   }
   if (launched !== undefined) await waitInForeground(launched);
 });

@@ -3,14 +3,14 @@
  * each part keeps only the keys of its share. Only the directories on the way to a bucket or to a boundary are remembered.
  */
 import { Buffer } from 'node:buffer';
-import { covers, holds, KEYS_END, overlaps } from '../../base/data/bucket-layout.js';
-import { IdSet } from '../../base/data/id-set.js';
-import { INODE_IMPLICIT } from '../../index/schema/inode-row.js';
-import { MissingList } from '../../namespace/api/missing-files.js';
-import { isDirectory } from '../../namespace/api/modes.js';
-import type { Change, NamePlace, NodeAttributes, NodeId, Place } from '../../namespace/api/tree-changes.js';
-import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedPathOf, unescapeKey } from '../../objects/keys.js';
-import { isMetadata } from '../../objects/metadata.js';
+import { covers, holds, KEYS_END, overlaps } from '../base/data/bucket-layout.js';
+import { IdSet } from '../base/data/id-set.js';
+import { INODE_IMPLICIT } from '../index/schema/inode-row.js';
+import { MissingList } from '../namespace/api/missing-files.js';
+import { isDirectory } from '../namespace/api/modes.js';
+import type { Change, NamePlace, NodeAttributes, NodeId, Place } from '../namespace/api/tree-changes.js';
+import { CONTINUED, ESCAPED_KEYS_DIRECTORY, escapedPathOf, unescapeKey } from '../objects/keys.js';
+import { isMetadata } from '../objects/metadata.js';
 import type { Share } from './choose-parts.js';
 
 /** The ids of each piece, and those of the directories that are made here, have a range of this size. No pool has a larger id. */
@@ -120,7 +120,7 @@ export class JoinedTree {
   ) {}
 
   begin(piece: Piece): void {
-    [this.#piece, this.#directories, this.#dropped] = [piece, new Map(), new IdSet()];
+    [this.#piece, this.#directories, this.#dropped] = [piece, new Map<NodeId, Directory>(), new IdSet()];
     this.#pieces++;
   }
 

@@ -1,13 +1,13 @@
 /** What a point of one partition records about its cluster, so that a restore can put the partitions' points together. */
 import * as v from 'valibot';
-import { ALL_KEYS, intersection, isSplit, KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
-import { count, type Infer, text, texts } from '../../base/data/schemas.js';
-import { tableRows } from '../../index/schema/table-rows.js';
-import { ROOT_INO } from '../../index/schema/inode-row.js';
-import type { SavedState } from '../../history/snapshots/saved-state.js';
-import { StatePaths } from '../../history/snapshots/state-paths.js';
-import { toText } from '../../objects/keys.js';
-import type { Site, SiteCluster } from '../site.js';
+import { ALL_KEYS, intersection, isSplit, KEYS_END, type KeySpan } from '../base/data/bucket-layout.js';
+import { count, type Infer, text, texts } from '../base/data/schemas.js';
+import { tableRows } from '../index/schema/table-rows.js';
+import { ROOT_INO } from '../index/schema/inode-row.js';
+import type { SavedState } from '../history/snapshots/saved-state.js';
+import { StatePaths } from '../history/snapshots/state-paths.js';
+import { toText } from '../objects/keys.js';
+import type { Site, SiteCluster } from './site.js';
 
 const spansSchema = v.array(v.object({ start: text, end: text }));
 

@@ -3,19 +3,19 @@
  * too, and all else of that partition goes into `partition-N`. A split bucket is joined in the place of its first part.
  */
 import { Buffer } from 'node:buffer';
-import { assert, must } from '../../base/assert.js';
-import { overlaps } from '../../base/data/bucket-layout.js';
-import { isUuid } from '../../base/data/ids.js';
-import { isErrno, refuse } from '../../base/errors.js';
-import { checksum } from '../../base/native/checksums.js';
-import type { Transfer } from '../../index/schema/mirror-rows.js';
-import type { Outgoing } from '../../namespace/api/mirrors.js';
-import type { MissingFiles } from '../../namespace/api/missing-files.js';
-import { type Change, isContent, type Position, Resumption } from '../../namespace/api/tree-changes.js';
-import { toText } from '../../objects/keys.js';
-import type { Carried } from '../carried-definitions.js';
-import type { Download } from '../destination.js';
-import { shown } from '../site.js';
+import { assert, must } from '../base/assert.js';
+import { overlaps } from '../base/data/bucket-layout.js';
+import { isUuid } from '../base/data/ids.js';
+import { asOperatingError, isErrno, refuse } from '../base/errors.js';
+import { checksum } from '../base/native/checksums.js';
+import type { Transfer } from '../index/schema/mirror-rows.js';
+import type { Outgoing } from '../namespace/api/mirrors.js';
+import type { MissingFiles } from '../namespace/api/missing-files.js';
+import { type Change, isContent, type Position, Resumption } from '../namespace/api/tree-changes.js';
+import { toText } from '../objects/keys.js';
+import type { Carried } from './carried-definitions.js';
+import type { Download } from './destination.js';
+import { shown } from './site.js';
 import { type OpenPart, type Parts, type Share, type Source, withPart } from './choose-parts.js';
 import { descend, JoinedTree, keyIn, keysBelow, type Piece, type PieceBucket, supplies } from './joined-tree.js';
 import { otherSpans } from './part-record.js';
@@ -66,13 +66,18 @@ class Plan {
     return this.parts.shares.has(bucket.name) ? [...this.#homeOf(bucket.name), ...path.slice(bucket.path.length)] : undefined;
   }
 
-  kindAt({ partition, point }: Source, path: Path): Promise<'directory' | 'file' | undefined> {
-    const failure = (names: Path): Promise<string | undefined> =>
-      withPart(this.open, partition, (destination) => destination.download(point, names.map(toText), false)).then(
-        () => undefined,
-        (thrown: unknown) => (['ENOENT', 'ENOTDIR'] as const).find((code) => isErrno(thrown, code)) ?? Promise.reject(thrown as Error),
-      );
-    return failure(path).then(async (code) => (code ? undefined : (await failure([...path, '-'])) === 'ENOTDIR' ? 'file' : 'directory'));
+  async kindAt({ partition, point }: Source, path: Path): Promise<'directory' | 'file' | undefined> {
+    const failure = async (names: Path): Promise<string | undefined> => {
+      try {
+        await withPart(this.open, partition, (destination) => destination.download(point, names.map(toText), false));
+        return undefined;
+      } catch (thrown) {
+        if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'ENOTDIR')) throw thrown;
+        return asOperatingError(thrown).code;
+      }
+    };
+    if ((await failure(path)) !== undefined) return undefined;
+    return (await failure([...path, '-'])) === 'ENOTDIR' ? 'file' : 'directory';
   }
 
   async isDirectoryElsewhere(own: Share, key: string): Promise<boolean> {
@@ -241,7 +246,9 @@ export async function joinedDownload(open: OpenPart, parts: Parts, path: Path, w
   const { accounts, damaged, source } = await withPart(open, 0, async (destination) => {
     const download = await destination.download(must(parts.newest[0], 'partition 0 has a point').point, [], withAccounts);
     // Over ssh the accounts follow the changes.
-    if (withAccounts && (await download.accounts()) === undefined) for await (const _ of download.outgoing.changes()) continue;
+    const changes = download.outgoing.changes();
+    if (withAccounts && (await download.accounts()) === undefined && download.damaged === undefined)
+      while ((await changes.next()).done !== true);
     return { accounts: await download.accounts(), damaged: download.damaged, source: download.outgoing.transfer.source };
   });
   const id = checksum(Buffer.from(JSON.stringify(fetches.map((each) => [each.source.point.state, each.path])))).toString('hex');
