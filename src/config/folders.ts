@@ -6,61 +6,17 @@
  * `/dev/shm`.
  */
 import { chmod, lstat, mkdir, open, readlink, rename, rm, statfs, symlink, writeFile } from 'node:fs/promises';
-import { homedir } from 'node:os';
-import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import { systemRandom } from '../base/async/clock.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { newUuid } from '../base/data/ids.js';
 import { createTemporary, makePrivateDirectory, otherOwner } from '../base/owned-files.js';
+import { foldersOf, type Folders } from '../base/user-folders.js';
 
 /** statfs(2)'s f_type of tmpfs. */
 export const TMPFS_MAGIC = 0x01021994;
 
-/** Absolute paths. `ensureFolder` creates the directories when they are needed. */
-export interface Folders {
-  /** Pool definitions, NAME.json. */
-  readonly config: string;
-  /** State that survives a reboot: witnesses, daemon logs, and the disposable working replicas. */
-  readonly state: string;
-  /** Sockets and pid files, which do not survive a reboot. */
-  readonly run: string;
-}
-
-function absolute(path: string | undefined): string | undefined {
-  return path !== undefined && path !== '' && isAbsolute(path) ? path : undefined;
-}
-
-function given(variable: string | undefined): string | undefined {
-  return variable === undefined || variable === '' ? undefined : resolve(variable);
-}
-
-function homeOf(uid: number): string {
-  try {
-    return homedir();
-  } catch (cause) {
-    crashOnBug(cause);
-    throw new OperatingError('ENOENT', `user ${uid} has no home directory`, {
-      hint: 'Set HOME, or OSTRAKA_CONFIG_DIR and OSTRAKA_STATE_DIR.',
-      cause,
-    });
-  }
-}
-
-/** Returns a user's directories: $OSTRAKA_{CONFIG,STATE,RUN}_DIR if set, else the system directories for root, else the XDG ones. */
-export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
-  const root = uid === 0;
-  // Evaluated lazily, because a user who is not in passwd(5) has no home directory.
-  const home = (): string => absolute(env.HOME) ?? homeOf(uid);
-  const xdgRun = absolute(env.XDG_RUNTIME_DIR);
-  return {
-    config:
-      given(env.OSTRAKA_CONFIG_DIR) ?? (root ? '/etc/ostraka' : join(absolute(env.XDG_CONFIG_HOME) ?? join(home(), '.config'), 'ostraka')),
-    state:
-      given(env.OSTRAKA_STATE_DIR) ??
-      (root ? '/var/lib/ostraka' : join(absolute(env.XDG_STATE_HOME) ?? join(home(), '.local', 'state'), 'ostraka')),
-    run: given(env.OSTRAKA_RUN_DIR) ?? (root ? '/run/ostraka' : xdgRun === undefined ? `/tmp/ostraka-${uid}` : join(xdgRun, 'ostraka')),
-  };
-}
+export { foldersOf, type Folders };
 
 /** Returns the directories of the user who runs this process. */
 export function ownFolders(): Folders {

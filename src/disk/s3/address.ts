@@ -26,9 +26,11 @@ export interface StoreAddress {
   readonly sizeBytes: number | undefined;
   /** Replaces the pool's setting `store-timeout`. */
   readonly timeoutMs?: number;
+  /** The store is on a host of this cluster, so this host's own files hold the authority and the keys. */
+  readonly cluster?: string;
 }
 
-const OPTIONS = ['endpoint', 'region', 'profile', 'ca', 'style', 'size', 'timeout'];
+const OPTIONS = ['endpoint', 'region', 'profile', 'ca', 'style', 'size', 'timeout', 'cluster'];
 /** An S3 key has at most 1,024 bytes, and the disk's own names need room behind the prefix. */
 const PREFIX_CHARACTERS_MAX = 512;
 const ADDRESS_CHARACTERS_MAX = 2048;
@@ -56,7 +58,7 @@ export function parseStoreAddress(text: string): StoreAddress {
   if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket))
     throw invalid('needs a bucket name of 3 to 63 small letters, digits, dots and dashes');
   const options = parseOptions(query);
-  const [endpoint, region, profile, ca, style, size, timeout] = OPTIONS.map((name) => options.get(name));
+  const [endpoint, region, profile, ca, style, size, timeout, cluster] = OPTIONS.map((name) => options.get(name));
   if (endpoint === undefined && region === undefined)
     throw invalid('needs an endpoint', 'Add "?endpoint=URL", or "?region=REGION" for Amazon S3, and put the address in quotes.');
   if (region !== undefined && !/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i.test(region))
@@ -68,8 +70,20 @@ export function parseStoreAddress(text: string): StoreAddress {
   if (ca !== undefined && !isAbsolute(ca)) throw invalid('needs an absolute path in "ca"', 'Give one such as "ca=/etc/ssl/store-ca.pem".');
   const url = endpoint === undefined ? undefined : parseEndpoint(endpoint);
   if (ca !== undefined && url?.startsWith('http:') === true) throw invalid('has "ca" but no TLS', 'Give an https:// endpoint.');
+  if (cluster !== undefined && (!/^\w[\w.-]*$/.test(cluster) || url?.startsWith('https:') !== true))
+    throw invalid('has an invalid cluster', 'Give the name of a cluster, and an https:// endpoint.');
   const limits = { sizeBytes: sizeOf(size), ...(timeout !== undefined && { timeoutMs: timeoutOf(timeout) }) };
-  return { bucket, prefix: checkPrefix(names), endpoint: url, region, profile, ca: ca && normalize(ca), style, ...limits };
+  return {
+    bucket,
+    prefix: checkPrefix(names),
+    endpoint: url,
+    region,
+    profile,
+    ca: ca && normalize(ca),
+    style,
+    ...limits,
+    ...(cluster && { cluster }),
+  };
 }
 
 function checkPrefix(names: readonly string[]): string {
@@ -122,9 +136,9 @@ function formatSize(bytes: number): string {
   return `${bytes / 1024 ** power}${' KMGTP'.charAt(power).trim()}`;
 }
 
-function formatStoreAddress({ bucket, prefix, endpoint, region, profile, ca, style, sizeBytes, timeoutMs }: StoreAddress): string {
+function formatStoreAddress({ bucket, prefix, endpoint, region, profile, ca, style, sizeBytes, timeoutMs, cluster }: StoreAddress): string {
   const timeout = timeoutMs === undefined ? undefined : `${timeoutMs / 1000}s`;
-  const values = [endpoint, region, profile, ca, style, sizeBytes === undefined ? undefined : formatSize(sizeBytes), timeout];
+  const values = [endpoint, region, profile, ca, style, sizeBytes === undefined ? undefined : formatSize(sizeBytes), timeout, cluster];
   const escape = (value: string): string => value.replace(/[^\w.:/@+[\]-]/gu, encodeURIComponent);
   const query = values.flatMap((value, index) => (value === undefined ? [] : [`${OPTIONS[index] ?? ''}=${escape(value)}`]));
   return `s3://${bucket}${prefix === '' ? '' : `/${prefix}`}?${query.join('&')}`;

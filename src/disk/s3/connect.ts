@@ -2,6 +2,7 @@
 import { readAuthorities } from '../../base/crypto/authorities.js';
 import { parseStoreAddress } from './address.js';
 import type { StoreCredentials } from './credentials.js';
+import { readHostAccess } from './host-access.js';
 import { TIMEOUT_MS } from './limits.js';
 import type { VersionedClient } from './versioned-client.js';
 
@@ -25,7 +26,8 @@ export async function connectWithPoolTimeout(address: string, timeoutMs: number)
  */
 export async function connectS3(address: string, timeoutMs?: number, keys?: StoreCredentials): Promise<VersionedClient> {
   const parsed = parseStoreAddress(address);
-  const ca = parsed.ca === undefined ? undefined : await readAuthorities(parsed.ca);
+  const host = parsed.cluster === undefined ? undefined : await readHostAccess(parsed.cluster);
+  const ca = parsed.ca === undefined ? host?.ca : await readAuthorities(parsed.ca);
   const { S3ObjectClient } = await import('./s3-client.js');
-  return new S3ObjectClient(address, parsed, ca, () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs(), keys);
+  return new S3ObjectClient(address, parsed, ca, () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs(), keys ?? host?.keys);
 }
