@@ -34,3 +34,7 @@ export const LOG_ETCDS_REREAD_MS = 5000;
 export const STAMP_CHECK_MS = 2000;
 /** Such a leader asks the first etcd about the accounts at least this often. A change waits twice as long if a further etcd is down. */
 export const ACCOUNTS_TRUST_MS = 1500;
+/** A client reads the file that lists etcd's members this often. */
+export const ETCD_MEMBERS_REREAD_MS = 1000;
+/** The time limit of a defragmentation, which copies at most etcd's quota of 2 GiB. */
+export const ETCD_DEFRAGMENT_MS = 300_000;

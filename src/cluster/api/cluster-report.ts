@@ -49,6 +49,20 @@ export const partitionReportSchema = v.object({
 });
 export type PartitionReport = Infer<typeof partitionReportSchema>;
 
+export const hostDiskSchema = v.object({ path: text, state: text, size_bytes: v.nullable(count), used_bytes: v.nullable(count) });
+
+const hostReportSchema = v.object({
+  name: text,
+  address: text,
+  online: flag,
+  leaving: about('The host is being retired or replaced.', flag),
+  code: about("K+M of the host's store.", text),
+  health: about("That of the host's store, or unknown.", text),
+  disks: about('Their state is unknown while the host or its store is down.', v.array(hostDiskSchema)),
+  problems: texts,
+});
+export type HostReport = Infer<typeof hostReportSchema>;
+
 export const clusterReportSchema = v.object({
   name: text,
   encrypted: flag,
@@ -56,6 +70,7 @@ export const clusterReportSchema = v.object({
   halted: about('etcd was rolled back, and the cluster waits for `ostraka recover`.', flag),
   problems: about('What is wrong with etcd, each with its remedy.', texts),
   etcd: v.array(etcdReportSchema),
+  hosts: v.optional(about('Only a cluster that `cluster create` has made has them.', v.array(hostReportSchema))),
   nodes: v.array(nodeReportSchema),
   partitions: v.array(partitionReportSchema),
 });

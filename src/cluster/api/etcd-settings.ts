@@ -8,6 +8,8 @@ export const ETCD_TIMEOUT_SECONDS = { usual: ETCD_CALL_MS / 1000, max: 300 } as 
 
 export const etcdSettingsSchema = v.strictObject({
   endpoints: v.pipe(v.array(v.string()), v.minLength(1)),
+  /** The URLs in this file, one on each line, replace `endpoints`. A running client follows it. */
+  membersFile: v.optional(v.string()),
   caFile: v.optional(v.string()),
   certFile: v.optional(v.string()),
   keyFile: v.optional(v.string()),

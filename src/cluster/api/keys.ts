@@ -18,6 +18,11 @@ export const SETTINGS_PREFIX = `${REGISTRY_PREFIX}settings/`;
 /** `cluster init` tries etcd with this key, and removes it again. */
 export const TRIAL_KEY = 'trial';
 
+/** These keys exist in a cluster that `cluster create` has made. */
+export const HOSTS_KEY = 'hosts/list';
+export const HOSTS_LOCK_KEY = 'hosts/lock';
+export const HOST_STATES_PREFIX = 'hosts/states/';
+
 export const BUCKETS_PREFIX = 'buckets/';
 
 /** The key exists while a node holds the partition's lease. */

@@ -1,12 +1,15 @@
 /** Checks a machine's settings for etcd, and creates the client. */
 import { Buffer } from 'node:buffer';
+import { readFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';
-import { asOperatingError, isErrno, refuse } from '../../base/errors.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import { asOperatingError, ignoreFailure, isErrno, orElse, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { printable } from '../../base/printable.js';
 import { timeoutFactor, type EtcdSettings } from '../api/etcd-settings.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { clusterPrefix, CONFIG_KEY } from '../api/keys.js';
+import { ETCD_MEMBERS_REREAD_MS } from '../limits.js';
 import { Credentials } from './credentials.js';
 import { Endpoint } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
@@ -52,21 +55,34 @@ function slowed(clock: Clock, factor: number): Clock {
   };
 }
 
+async function currentUrls(settings: EtcdSettings): Promise<string[]> {
+  const text = settings.membersFile === undefined ? '' : await readFile(settings.membersFile, 'utf8').catch(orElse(''));
+  return checkedUrls({ ...settings, endpoints: text.match(/\S+/g) ?? settings.endpoints });
+}
+
+/** Returns the members of the first etcd, and the means to reach others with the same credentials. */
+export async function openEndpoints(settings: EtcdSettings, clusterName: string, options: EtcdOptions) {
+  expectStraySockets();
+  const { log } = options;
+  const clock = slowed(options.clock ?? systemClock, timeoutFactor(settings));
+  const [urls, prefix] = [await currentUrls(settings), clusterPrefix(clusterName)];
+  const credentials = await Credentials.read(settings, clock, log);
+  const endpointAt = (url: string): Endpoint => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock);
+  const first = new Endpoints(urls.map(endpointAt), clock, log);
+  const follow = (): Promise<void> => currentUrls(settings).then((now) => first.replace(now, endpointAt), ignoreFailure);
+  if (settings.membersFile !== undefined) first.onClose = repeatEvery(clock, ETCD_MEMBERS_REREAD_MS, follow);
+  return { first, endpointAt, prefix, clock };
+}
+
 /**
  * Creates a client for the keys of one cluster. It connects at its first request, so it can be created while etcd is down.
  * @throws OperatingError if the settings are invalid or a file cannot be read
  */
 export async function connectEtcd(settings: EtcdSettings, clusterName: string, options: EtcdOptions = {}): Promise<KeyValueStore> {
-  expectStraySockets();
-  const { log } = options;
-  const clock = slowed(options.clock ?? systemClock, timeoutFactor(settings));
-  const [first, prefix] = [checkedUrls(settings), clusterPrefix(clusterName)];
-  const credentials = await Credentials.read(settings, clock, log);
-  const connect = (urls: readonly string[]): KeyValueStore => {
-    const endpoints = urls.map((url) => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock));
-    return new EtcdStore(new Endpoints(endpoints, clock, log), prefix, clock);
-  };
-  return new RoutedStore(connect(first), (endpoints) => connect(checkedUrls({ ...settings, endpoints: [...endpoints] })), clock);
+  const { first, endpointAt, prefix, clock } = await openEndpoints(settings, clusterName, options);
+  const further = (urls: readonly string[]): KeyValueStore =>
+    new EtcdStore(new Endpoints(checkedUrls({ ...settings, endpoints: [...urls] }).map(endpointAt), clock, options.log), prefix, clock);
+  return new RoutedStore(new EtcdStore(first, prefix, clock), further, clock);
 }
 
 /** Repeats `attempt` while etcd is out of reach, and tells `waiting` why. Without `waiting`, it tries once. */

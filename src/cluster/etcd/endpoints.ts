@@ -2,7 +2,7 @@
  * Chooses the member of etcd that receives the requests. A slow answer is no reason to leave a member, since all members may be slow. A
  * member is left when it fails, or when another one answers a probe and it does not.
  */
-import { assert } from '../../base/assert.js';
+import { assert, must } from '../../base/assert.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { orElse, type OperatingError } from '../../base/errors.js';
@@ -13,7 +13,9 @@ import type { Endpoint } from './endpoint.js';
 import { etcdFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
 
 export class Endpoints {
-  readonly all: readonly Endpoint[];
+  all: readonly Endpoint[];
+  /** Runs when the client is closed. */
+  onClose: (() => void) | undefined;
   readonly #clock: Clock;
   readonly #log: Log | undefined;
   #current: Endpoint;
@@ -31,6 +33,16 @@ export class Endpoints {
 
   get closed(): boolean {
     return this.#closed;
+  }
+
+  /** Takes a new list of members, and keeps the connections to those that stay. */
+  replace(urls: readonly string[], create: (url: string) => Endpoint): void {
+    if (this.#closed) return;
+    const before = this.all;
+    this.all = urls.map((url) => before.find((each) => each.url === url) ?? create(url));
+    if (!this.all.includes(this.#current)) this.#current = must(this.all[0], 'etcd has an endpoint');
+    // A write in progress gets the time to end, because its outcome would otherwise be unknown.
+    for (const gone of before) if (!this.all.includes(gone)) this.#clock.after(ETCD_CALL_MS, () => gone.close());
   }
 
   /**
@@ -55,7 +67,7 @@ export class Endpoints {
           if (endpoint === this.#current) this.#current = this.all[(this.all.indexOf(endpoint) + 1) % this.all.length] ?? endpoint;
           if (!failure.unsent) earlier++;
           const elapsedMs = this.#clock.monotonicMs() - startMs;
-          const triedAll = failures.size === this.all.length;
+          const triedAll = this.all.every((each) => failures.has(each));
           const refused = triedAll && [...failures.values()].every(({ code }) => code === 'EACCES');
           const late = round > 1 && elapsedMs > (triedAll ? ETCD_UNREACHABLE_MS : ETCD_CALL_MS);
           if (this.#closed || refused || late || !(repeatable || failure.unsent)) throw unreachable([...failures.values()]);
@@ -77,6 +89,7 @@ export class Endpoints {
 
   close(): void {
     this.#closed = true;
+    this.onClose?.();
     for (const endpoint of this.all) endpoint.close();
   }
 
@@ -100,7 +113,7 @@ export class Endpoints {
       other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(orElse(undefined));
       if (last) break;
     }
-    if (other !== undefined && this.#current === suspect) {
+    if (other !== undefined && this.#current === suspect && this.all.includes(other)) {
       this.#current = other;
       this.#log?.('info', `etcd at ${suspect.url} does not answer; using ${other.url}`);
     }

@@ -18,7 +18,7 @@ const MESSAGES = `syntax = "proto3";
   message Equality { Target target = 2; bytes key = 3; oneof expected { int64 createRevision = 5; int64 modRevision = 6; } }
   message TxnRequest { repeated Equality compare = 1; repeated Operation success = 2; }
   message TxnResponse { Header header = 1; bool succeeded = 2; repeated Result responses = 3; }
-  message CompactRequest { int64 revision = 1; }
+  message CompactRequest { int64 revision = 1; bool physical = 2; }
   message CompactResponse {}
   message NewWatch { bytes key = 1; bytes end = 2; int64 startRevision = 3; }
   message Event { enum Type { PUT = 0; DELETE = 1; } Type type = 1; KeyValue kv = 2; }
@@ -32,11 +32,24 @@ const MESSAGES = `syntax = "proto3";
   message LeaseRevokeResponse {}
   message LeaseTimeToLiveRequest { int64 id = 1; }
   message LeaseTimeToLiveResponse { int64 ttl = 3; }
-  message Raised { enum Type { NONE = 0; NOSPACE = 1; CORRUPT = 2; } Type alarm = 2; }
-  message AlarmRequest {} // The default action lists the alarms.
+  message Raised { uint64 memberId = 1; enum Type { NONE = 0; NOSPACE = 1; CORRUPT = 2; } Type alarm = 2; }
+  message AlarmRequest { enum Action { GET = 0; DEACTIVATE = 2; } Action action = 1; uint64 memberId = 2; Raised.Type alarm = 3; }
   message AlarmResponse { repeated Raised alarms = 2; }
   message StatusRequest {}
-  message StatusResponse { Header header = 1; string version = 2; int64 dbSize = 3; uint64 leader = 4; }
+  message StatusResponse { Header header = 1; string version = 2; int64 dbSize = 3; uint64 leader = 4; int64 dbSizeInUse = 9; }
+  message DefragmentRequest {}
+  message DefragmentResponse {}
+  message MoveLeaderRequest { uint64 target = 1; }
+  message MoveLeaderResponse {}
+  message Member { uint64 id = 1; string name = 2; repeated string peerUrls = 3; repeated string clientUrls = 4; bool isLearner = 5; }
+  message MemberListRequest {}
+  message MemberListResponse { repeated Member members = 2; }
+  message MemberAddRequest { repeated string peerUrls = 1; bool isLearner = 2; }
+  message MemberAddResponse {}
+  message MemberPromoteRequest { uint64 id = 1; }
+  message MemberPromoteResponse {}
+  message MemberRemoveRequest { uint64 id = 1; }
+  message MemberRemoveResponse {}
   message AuthenticateRequest { string name = 1; string password = 2; }
   message AuthenticateResponse { string token = 2; }`;
 
@@ -45,6 +58,15 @@ export interface KeyValue {
   createRevision: string;
   modRevision: string;
   value: Buffer;
+}
+
+export interface Member {
+  id: string;
+  /** It is empty until the member has started. */
+  name: string;
+  peerUrls: string[];
+  clientUrls: string[];
+  isLearner: boolean;
 }
 
 export interface Responses {
@@ -56,8 +78,20 @@ export interface Responses {
   'Lease/LeaseKeepAlive': { ttl: string };
   'Lease/LeaseRevoke': object;
   'Lease/LeaseTimeToLive': { ttl: string };
-  'Maintenance/Alarm': { alarms: { alarm: string | number }[] };
-  'Maintenance/Status': { header: { memberId: string }; version: string; dbSize: string; leader: string };
+  'Maintenance/Alarm': { alarms: { memberId: string; alarm: string | number }[] };
+  'Maintenance/Status': {
+    header: { memberId: string; revision: string };
+    version: string;
+    dbSize: string;
+    dbSizeInUse: string;
+    leader: string;
+  };
+  'Maintenance/Defragment': object;
+  'Maintenance/MoveLeader': object;
+  'Cluster/MemberList': { members: Member[] };
+  'Cluster/MemberAdd': object;
+  'Cluster/MemberPromote': object;
+  'Cluster/MemberRemove': object;
   'Auth/Authenticate': { token: string };
 }
 

@@ -3,6 +3,7 @@ import type { ClusterReport, EtcdReport, HolderReport, NodeReport, PartitionRepo
 import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
 import { logEtcdOf } from '../api/log-etcds.js';
 import { partitionName } from '../api/partition-name.js';
+import { findHosts, hostReports } from './hosts.js';
 import { partitionsOf, readRegistry, type Registry } from './registry.js';
 import { hasReplica, holdersOf, isUpToDate } from './replica-plan.js';
 import { rollbackProblem } from './rollback.js';
@@ -85,7 +86,7 @@ function problemsOf({ rollback, alive, logEtcds = [] }: Registry, etcd: readonly
 
 /** @throws OperatingError as `readRegistry` */
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
-  const [registry, ...members] = await Promise.all([readRegistry(kv), readEtcdReports(kv), readFurtherReports(kv)]);
+  const [registry, hosts, ...members] = await Promise.all([readRegistry(kv), findHosts(kv), readEtcdReports(kv), readFurtherReports(kv)]);
   const etcd = members.flat();
   const { name, encrypted, leaseSeconds } = registry.config;
   return {
@@ -95,6 +96,7 @@ export async function readClusterReport(kv: KeyValueStore): Promise<ClusterRepor
     halted: registry.rollback !== undefined,
     problems: problemsOf(registry, etcd),
     etcd,
+    ...(hosts && { hosts: hostReports(hosts) }),
     nodes: nodeReports(registry),
     partitions: partitionReports(registry),
   };

@@ -1,0 +1,97 @@
+/** Changes and maintains the members of an etcd, with etcd's own API. */
+import { isErrno, orElse } from '../../base/errors.js';
+import type { EtcdSettings } from '../api/etcd-settings.js';
+import { ETCD_CALL_MS, ETCD_DEFRAGMENT_MS, ETCD_PROBE_MS } from '../limits.js';
+import { openEndpoints } from './connect.js';
+import type { Endpoint } from './endpoint.js';
+import type { Member, Method } from './messages.js';
+
+export type { Member };
+
+export interface MemberSpace {
+  readonly fileBytes: number;
+  readonly usedBytes: number;
+  /** This member has raised the alarm NOSPACE. */
+  readonly isFull: boolean;
+}
+
+export class EtcdAdmin {
+  private constructor(private readonly opened: Awaited<ReturnType<typeof openEndpoints>>) {}
+
+  static async connect(settings: EtcdSettings, clusterName: string): Promise<EtcdAdmin> {
+    return new EtcdAdmin(await openEndpoints(settings, clusterName, {}));
+  }
+
+  close(): void {
+    this.opened.first.close();
+  }
+
+  /** A member answers this from its own state, so a linearizable read comes first. */
+  members(): Promise<Member[]> {
+    return this.opened.first.run(true, async (endpoint) => {
+      await endpoint.probe();
+      return (await endpoint.call('Cluster/MemberList', {}, ETCD_PROBE_MS)).members;
+    });
+  }
+
+  /** A learner has no vote, so adding one never costs the majority. */
+  addLearner(peerUrl: string): Promise<void> {
+    return this.#change('Cluster/MemberAdd', { peerUrls: [peerUrl], isLearner: true });
+  }
+
+  /** etcd refuses until the learner has caught up. */
+  promote({ id }: Member): Promise<void> {
+    return this.#change('Cluster/MemberPromote', { id });
+  }
+
+  /** etcd refuses if the running members that remain would be no majority. */
+  remove({ id }: Member): Promise<void> {
+    return this.#change('Cluster/MemberRemove', { id });
+  }
+
+  /** Returns whether a voter runs, and belongs to the majority. */
+  isHealthy(member: Member): Promise<boolean> {
+    return member.name === '' ? Promise.resolve(false) : this.#at(member, (own) => own.probe().then(() => true, orElse(false)));
+  }
+
+  /** Lets `successor` lead if `member` does, so that the member can pause or leave without an election. */
+  handOver(member: Member, successor: Member): Promise<void> {
+    return this.#at(member, async (own) => {
+      const { leader } = await own.call('Maintenance/Status', {}, ETCD_PROBE_MS);
+      if (leader === member.id) await own.call('Maintenance/MoveLeader', { target: successor.id }, ETCD_CALL_MS);
+    });
+  }
+
+  space(member: Member): Promise<MemberSpace> {
+    return this.#at(member, async (own) => {
+      const { dbSize, dbSizeInUse } = await own.call('Maintenance/Status', {}, ETCD_PROBE_MS);
+      const { alarms } = await own.call('Maintenance/Alarm', {}, ETCD_PROBE_MS);
+      const isFull = alarms.some(({ memberId, alarm }) => memberId === member.id && alarm === 'NOSPACE');
+      return { fileBytes: Number(dbSize), usedBytes: Number(dbSizeInUse), isFull };
+    });
+  }
+
+  /** Shrinks a member's file, during which the member answers nothing. A full member first drops all history, and then ends its alarm. */
+  defragment(member: Member, isFull: boolean): Promise<void> {
+    return this.#at(member, async (own) => {
+      const { revision } = (await own.call('Maintenance/Status', {}, ETCD_PROBE_MS)).header;
+      if (isFull)
+        await own.call('KV/Compact', { revision, physical: true }, ETCD_DEFRAGMENT_MS).catch((thrown: unknown) => {
+          if (!isErrno(thrown, 'ESTALE')) throw thrown;
+        });
+      await own.call('Maintenance/Defragment', {}, ETCD_DEFRAGMENT_MS);
+      if (isFull) await own.call('Maintenance/Alarm', { action: 'DEACTIVATE', memberId: member.id, alarm: 'NOSPACE' }, ETCD_CALL_MS);
+    });
+  }
+
+  /** The caller reads the members again after a failure, so a change is sent only once. */
+  async #change(method: Method, request: object): Promise<void> {
+    const endpoint = await this.opened.first.run(true, (each) => each.probe().then(() => each));
+    await endpoint.call(method, request, ETCD_CALL_MS);
+  }
+
+  async #at<T>({ clientUrls: [url = ''] }: Member, use: (own: Endpoint) => Promise<T>): Promise<T> {
+    const own = this.opened.endpointAt(url);
+    return use(own).finally(() => own.close());
+  }
+}
