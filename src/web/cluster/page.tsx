@@ -1,5 +1,5 @@
 /** The page of a cluster: its partitions and their leaders, the nodes, the stores and the members of etcd. */
-import type { ClusterReport, EtcdReport, NodeReport, PartitionReport } from '../../cluster/api/cluster-report.js';
+import type { ClusterReport, EtcdReport, HostReport, NodeReport, PartitionReport } from '../../cluster/api/cluster-report.js';
 import type { DiskReport } from '../../monitoring/api/status-report.js';
 import { control } from '../api/client.js';
 import { DiskState } from '../disks/details.js';
@@ -59,6 +59,27 @@ function partitionColumns({ nodes }: ClusterReport): Column<PartitionReport>[] {
   ];
 }
 
+function HostDisks({ disks }: HostReport) {
+  return (
+    <>
+      {disks.map(({ path, state, size_bytes: size, used_bytes: used }) => (
+        <div key={path} class="break">
+          {path}: {state}
+          {size !== null && used !== null && <span class="muted">{`, ${formatBytes(used)} of ${formatBytes(size)}`}</span>}
+        </div>
+      ))}
+    </>
+  );
+}
+
+const HOST_COLUMNS: readonly Column<HostReport>[] = [
+  { header: 'Host', cell: ({ name, address, leaving }) => <Named name={name} detail={leaving ? `${address}, leaving` : address} /> },
+  { header: 'State', cell: ({ online }) => <Online online={online} /> },
+  { header: 'Code', cell: ({ code }) => code, wideOnly: true },
+  { header: 'Disks', cell: HostDisks },
+  { header: 'Problems', cell: ({ problems, online }) => (online ? listOf(problems) : UNKNOWN) },
+];
+
 const NODE_COLUMNS: readonly Column<NodeReport>[] = [
   { header: 'Node', cell: ({ name, address }) => <Named name={name} detail={address} /> },
   { header: 'State', cell: ({ online }) => <Online online={online} /> },
@@ -112,6 +133,11 @@ export function ClusterPage() {
             <Card title="Partitions" description="The other pages show the disks, files and snapshots of partition 0." flush>
               <Table label="Partitions" columns={partitionColumns(report)} rows={report.partitions} rowKey={({ number }) => number} />
             </Card>
+            {report.hosts !== undefined && (
+              <Card title="Hosts" flush>
+                <Table label="Hosts" columns={HOST_COLUMNS} rows={report.hosts} rowKey={({ name, leaving }) => `${name} ${leaving}`} />
+              </Card>
+            )}
             <Card title="Nodes" flush>
               <Table label="Nodes" columns={NODE_COLUMNS} rows={report.nodes} rowKey={({ name }) => name} />
             </Card>
