@@ -94,6 +94,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     'mount-helper': ['', async () => (await import('./commands/mounting/mount-helper.js')).mountHelper],
     'unmount-helper': ['', async () => (await import('./commands/mounting/mount-helper.js')).unmountHelper],
     'server-health': ['', async () => (await import('./commands/starting/server.js')).serverHealth],
+    'cluster-host': ['', async () => (await import('./commands/cluster/host-service.js')).clusterHost],
     demo: ['', async () => (await import('./commands/mounting/demo.js')).demo],
     'demo-cluster': ['', async () => (await import('./commands/cluster/demo.js')).clusterDemo],
   },

@@ -71,6 +71,7 @@ async function addControlFiles(tree: Tree, { version, maintainer }: Release, arc
     Maintainer: maintainer,
     'Installed-Size': sizeKiB,
     Depends: `${libraries}, fuse3`,
+    Suggests: 'etcd-server, openssl',
     Section: 'admin',
     Priority: 'optional',
     Description: DESCRIPTION,

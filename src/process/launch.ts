@@ -150,7 +150,7 @@ export function daemonCommand(main = 'main.js'): string[] {
  * Without a service manager, the keeper (native/fuse/keeper.cc) restarts a dead daemon and keeps its mount in the meantime. Its arguments
  * make it give up after more than 5 deaths in 600 seconds.
  */
-const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
+export const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
 
 /** The keeper repeats its command after a crash. By then, an upgrade of the Debian package may have replaced this version. */
 function keeperCommand(): string[] {

@@ -1,71 +1,61 @@
-/** `ostraka cluster`: creates a cluster, makes machines its nodes, shows its state, and hands partitions over. */
-import { createSocket } from 'node:dgram';
-import { lookup } from 'node:dns/promises';
-import { once } from 'node:events';
+/** `ostraka cluster`: creates a cluster on an existing etcd, makes machines its nodes, and hands partitions over. */
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { refuseNodeMounts } from '../../../admin/client/node-mount-client.js';
-import { requestStatus, waitForExit } from '../../../admin/client/pool-status.js';
+import { waitForExit } from '../../../admin/client/pool-status.js';
 import { must } from '../../../base/assert.js';
 import { systemRandom, systemClock } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
-import { OperatingError, asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { OperatingError, asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatCode, parseCode } from '../../../base/values/code.js';
 import { parseDuration } from '../../../base/values/duration.js';
-import { parseCount } from '../../../base/values/number.js';
-import type { ClusterReport, EtcdReport, PartitionReport } from '../../../cluster/api/cluster-report.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { checkNode, removeNode, preferNode } from '../../../cluster/registry/changes.js';
 import { LEASE_SECONDS, PARTITIONS_MAX } from '../../../cluster/registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../../cluster/registry/registry.js';
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
-import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
 import { checkCode, defaultCode, describeZoneLoss } from '../../../config/code.js';
 import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed, parseListen } from '../../../config/s3-settings.js';
-import type { PoolHealth, StatusReport } from '../../../monitoring/api/status-report.js';
+import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed } from '../../../config/s3-settings.js';
+import { findHost, knownHosts, storePool, type Host } from '../../../hosts/host.js';
 import { parseStoreDisks, checkZone } from '../../../pool/members/store-disks.js';
 import { launchDaemon, SERVE } from '../../../process/launch.js';
 import { firstSecrets, printRecoveryKey, REMEMBER_HELP, pathToRemember } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { beginAction } from '../../shared/audited.js';
-import { command, remoteCommand, noun } from '../../shared/command.js';
+import { command, noun } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { printCopies } from '../reports.js';
-import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
-import { healthWord } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
-import { invalid, unless } from '../../shared/parameters.js';
+import { unless } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
-import { formatSize, present } from '../../shared/values.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { listeningOf } from '../s3/servers.js';
 import {
   NEW_ETCD,
+  etcdOptions,
   etcdSettingsOf,
   withEtcd,
   etcdWarnings,
   formatEtcdOptions,
-  parseServerUrl,
   KNOWN_ETCD,
   findCluster,
   type FoundCluster,
 } from './etcd-options.js';
 import { etcdCommands } from './etcd.js';
+import { start, stop, stopHost } from './host-service.js';
+import { create, invite, joinInvited, retire, STORE_OPTIONS } from './hosts.js';
+import { addressTowards, inRange, NODE_OPTIONS, parseAdvertised, parsePeerListen, PEER_PORT } from './node-options.js';
 import { partitionCommands } from './partition.js';
 import { scope } from './scope.js';
-
-const PEER_PORT = 9400;
-
-type Address = ReturnType<typeof parseListen>;
+import { status } from './status.js';
 
 const POLL_MS = 100;
 /** The node may first have to load a checkpoint. */
 const MOVE_LIMIT_MS = 10 * 60_000;
 
-const init = command('init', 'create a cluster in etcd and in its S3 stores', {
+const init = command('init', 'create a cluster in an existing etcd and existing S3 stores', {
   takes: {
     '<NAME>': "the cluster's name: letters, digits, dots, dashes and underscores",
     '--disk <STORE...>': { about: 'the stores that hold the data, each as s3://BUCKET/PREFIX?endpoint=URL', required: true },
@@ -93,9 +83,9 @@ Example:
   const zones = disks.map(({ zone }) => zone);
   const code = given.code === undefined ? defaultCode(disks.length) : parseCode(given.code);
   checkCode(code, zones);
-  const partitions = inRange(parseCount(given.partitions), given.partitions, '--partitions', 1, PARTITIONS_MAX);
+  const partitions = inRange(given.partitions, '--partitions', 1, PARTITIONS_MAX);
   const leaseMs = parseDuration(given.lease);
-  const leaseSeconds = inRange(leaseMs && leaseMs / 1000, given.lease, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, ' of seconds');
+  const leaseSeconds = inRange(given.lease, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, (leaseMs ?? 0) / 1000, ' of seconds');
   if (!given.encrypt && given.keyFile !== undefined)
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   const recoveryKey = newRecoveryKey(systemRandom);
@@ -119,11 +109,6 @@ Example:
   output.result({ name, code: formatCode(code), partitions, stores, warnings, notes, ...(secrets && { recovery_key: recoveryKey }) });
 });
 
-function inRange(value: number | undefined, text: string, option: string, min: number, max: number, unit = ''): number {
-  if (value !== undefined && Number.isInteger(value) && value >= min && value <= max) return value;
-  return invalid(option, text, `Give a whole number${unit} from ${min} to ${max}.`);
-}
-
 const join = command('join', 'make this machine a node of a cluster, and start it', {
   takes: {
     '<NAME>': 'the cluster',
@@ -132,27 +117,40 @@ const join = command('join', 'make this machine a node of a cluster, and start i
       parse: parseAdvertised,
     },
     '--peer-listen <ADDRESS:PORT>': { about: 'where to listen for the other nodes (default: as advertised)', parse: parsePeerListen },
-    '--node <LABEL>': "the node's name (default: the host name)",
+    ...NODE_OPTIONS,
+    '--invite-file <FILE>': {
+      about: 'join as a host, with the invitation in this file; - means standard input',
+      conflicts: ['etcd', 'peerListen', 'zone', 'start', 'rememberKeyFile'],
+    },
+    ...STORE_OPTIONS,
+    '--replace <HOST>': 'with an invitation: take the place of this dead host, and rebuild its data',
     '--zone <LABEL>': 'the zone in which the machine stands',
-    '--listen <ADDRESS:PORT>': `where to serve S3 (default: ${DEFAULT_LISTEN})`,
-    '--cert <FILE>': 'serve S3 over HTTPS with this certificate chain, in PEM',
-    '--key <FILE>': "the certificate's private key, in PEM",
     '--remember-key-file': REMEMBER_HELP,
     '--no-start': 'do not start the node',
-    ...NEW_ETCD,
+    ...etcdOptions("the client URLs of an existing etcd's members"),
   },
   help: `
-The node runs in the background until "ostraka stop NAME", and "ostraka serve
-NAME" starts it again. To run it as a service, join with --no-start and run
-"ostraka systemd install NAME --serve --enable". To change the addresses of a
-node or of etcd, stop the node and join again. It then keeps its addresses and
-its zone unless they are given.
+With an invitation, the machine becomes a host of a cluster that "cluster
+create" has made. It needs --advertise and --disk, and runs a store, a node and,
+if needed, a member of etcd. If the command is interrupted, repeat it.
+
+With --etcd, it runs only a node, in the background until "ostraka stop NAME",
+and "ostraka serve NAME" starts it again. To run it as a service, join with
+--no-start and run "ostraka systemd install NAME --serve --enable". To change
+the addresses of a node or of etcd, stop the node and join again. It then keeps
+its addresses and its zone unless they are given.
 
 Example:
+  ostraka cluster join big --invite-file invitation --advertise h2 \\
+    --disk /mnt/{a,b,c} --listen :9000
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400 \\
     --zone h1 --listen 0.0.0.0:9000`,
-}).action(async ({ context, folders, output, pool: name }, { advertise, peerListen, start = true, ...given }) => {
-  const etcd = must(etcdSettingsOf(given), '--etcd is required');
+}).action(async ({ context, folders, output, pool: name, usage }, { advertise, peerListen, start = true, ...given }) => {
+  if ((given.etcd ?? given.inviteFile) === undefined) usage("required option '--etcd <URL,...>' or '--invite-file <FILE>' not specified");
+  const existing = etcdSettingsOf(given);
+  if (given.inviteFile !== undefined) return joinInvited(context, given.inviteFile, { ...given, advertise });
+  if ((given.disk ?? given.diskCode ?? given.replace) !== undefined) usage('--disk, --disk-code and --replace need --invite-file');
+  const etcd = must(existing, '--etcd is given');
   const earlier = await findDefinition(folders, name);
   const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
   if (!isPoolName(node))
@@ -188,148 +186,6 @@ Example:
   else output.line(launched.endpoint === undefined ? 'The node is running.' : `The node serves S3 at ${launched.endpoint}`);
   output.result({ name, node, started: start, endpoint: launched?.endpoint ?? null, warnings });
 });
-
-/** @throws OperatingError EINVAL */
-function parseAdvertised(advertise: string): Address {
-  const url = parseServerUrl(advertise, '--advertise', { scheme: 'https', port: PEER_PORT });
-  const advertised = { host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)) };
-  if (['0.0.0.0', '::'].includes(advertised.host))
-    throw new OperatingError('EINVAL', 'other nodes cannot connect to a wildcard address', {
-      hint: "Advertise this machine's own address, and give the wildcard with --peer-listen.",
-    });
-  return advertised;
-}
-
-/** @throws OperatingError EINVAL */
-function parsePeerListen(text: string): Address {
-  const listen = parseListen(text);
-  if (listen.port === 0) refuse('EINVAL', '--peer-listen needs a fixed port');
-  return listen;
-}
-
-/** Connecting a UDP socket sends nothing, and makes the kernel choose the source address. */
-async function sourceAddress({ hostname, port }: URL): Promise<string> {
-  const { address, family } = await lookup(hostname.replace(/^\[|\]$/g, ''));
-  const socket = createSocket(family === 6 ? 'udp6' : 'udp4');
-  try {
-    socket.connect(Number(port || 443), address);
-    await once(socket, 'connect');
-    return socket.address().address;
-  } finally {
-    socket.close();
-  }
-}
-
-/**
- * Returns the address from which this machine reaches these servers. It is a loopback address only if all of them are on this machine.
- * @throws OperatingError EINVAL if it has no route to any
- */
-async function addressTowards(urls: readonly string[]): Promise<string> {
-  const found = await Promise.all(urls.map((url) => sourceAddress(new URL(url)).catch(ignoreFailure)));
-  const addresses = found.filter((address) => address !== undefined);
-  const chosen = addresses.find((address) => !/^(127\.|::1$)/.test(address)) ?? addresses[0];
-  if (chosen !== undefined) return chosen;
-  return refuse('EINVAL', "this machine's address cannot be determined", 'Give it with --advertise.');
-}
-
-const status = remoteCommand('status', "show a cluster's nodes, leaders, replicas and health", {
-  takes: {
-    '<NAME>': 'the cluster',
-    '--check': `exit with ${exitCodes.found.code} unless all members of etcd and all nodes run, and all partitions are healthy`,
-    ...KNOWN_ETCD,
-  },
-  examples: ['big'],
-}).action(async ({ context, folders, output, pool, remote, send }, { check = false, ...given }) => {
-  // With --endpoint, this refuses the other options for etcd.
-  etcdSettingsOf(given);
-  const target = remote ? undefined : await findCluster(folders, pool, given);
-  const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
-  const partitions = await Promise.all(
-    report.partitions.map(async (partition): Promise<PartitionHealth> => {
-      if (!partition.ready) return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
-      const answer = remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
-      if (answer instanceof OperatingError) return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
-      const problems = answer?.problems.map(({ message }) => message) ?? [];
-      const { health = 'unknown', used_bytes = null, backups = null, replicas = null, targets = null } = answer ?? {};
-      return { ...partition, health, problems, used_bytes, backups, replicas, targets };
-    }),
-  );
-  print(output, report, partitions);
-  const online = [...report.etcd, ...report.nodes].every((each) => each.online);
-  const healthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');
-  output.result({ ...report, partitions, healthy });
-  if (check && !healthy) process.exitCode = exitCodes.found.code;
-});
-
-interface PartitionHealth extends PartitionReport, Pick<StatusReport, 'backups' | 'replicas' | 'targets'> {
-  /** It is `unknown` unless the command runs on a running node and the partition has a leader. */
-  readonly health: PoolHealth;
-  readonly problems: readonly string[];
-  readonly used_bytes: number | null;
-}
-
-function readReport(output: Output, target: FoundCluster): Promise<ClusterReport> {
-  return withEtcd(target, (kv) =>
-    readClusterReport(kv).catch(async (error: unknown) => {
-      ignoreFailure(error);
-      printEtcd(output, await readEtcdReports(kv));
-      throw error;
-    }),
-  );
-}
-
-async function partitionStatus({ folders, remote }: Context, pool: string): Promise<StatusReport | undefined> {
-  if (remote) return requestStatus(remote(pool));
-  const definition = await findDefinition(folders, pool);
-  return definition && withDaemon(folders, definition, (client) => client && requestStatus(client));
-}
-
-function onlineWord({ colours }: Output, online: boolean): string {
-  return online ? colours.green('online') : colours.red('offline');
-}
-
-function printEtcd(output: Output, members: readonly EtcdReport[]): void {
-  const rows = members.map(({ url, label, online, version, database_bytes: bytes, leader, error, alarms }) => {
-    return [
-      label === undefined ? url : `${url} (${label})`,
-      onlineWord(output, online),
-      version,
-      formatSize(bytes),
-      error ?? present(leader === true && 'leader', ...alarms).join(', '),
-    ];
-  });
-  output.table(['ETCD', 'STATE', 'VERSION', 'SIZE', 'NOTE'], rows, [3], 4);
-}
-
-function print(output: Output, report: ClusterReport, partitions: readonly PartitionHealth[]): void {
-  const { red, yellow } = output.colours;
-  printEtcd(output, report.etcd);
-  output.line();
-  const nodes = report.nodes.map(({ name, online, halted, zone, address, endpoint, leads }) => {
-    const state = report.halted && online ? red(halted ? 'halted' : 'saving') : onlineWord(output, online);
-    return [name, state, zone, address, endpoint, leads.join(',') || '-'];
-  });
-  if (nodes.length === 0) output.line(`No node has joined yet. On each machine, run: ostraka cluster join ${report.name} …`);
-  else output.table(['NODE', 'STATE', 'ZONE', 'ADDRESS', 'S3', 'LEADS'], nodes);
-  output.line();
-  const rows = partitions.map(({ number, pool, leader, ready, preferred, holders, health, used_bytes: used, log_etcd: etcd }) => {
-    const led = leader === null ? red('none') : `${leader}${ready ? '' : ' (starting)'}`;
-    const replicas = holders.map(({ node, state }) => (state === 'current' ? node : yellow(`${node} (${state})`)));
-    return [
-      etcd === undefined ? number : `${number} (${etcd})`,
-      pool,
-      led,
-      preferred,
-      replicas.join(', ') || '-',
-      formatSize(used),
-      healthWord(output, health),
-    ];
-  });
-  output.table(['PARTITION', 'POOL', 'LEADER', 'PREFERRED', 'REPLICAS', 'USED', 'HEALTH'], rows, [5]);
-  for (const partition of partitions) printCopies(output, partition, `${partition.pool}, `);
-  for (const problem of report.problems) output.paragraph(yellow(problem));
-  for (const { pool, problems } of partitions) for (const problem of problems) output.paragraph(yellow(`${pool}: ${problem}`));
-}
 
 const move = command('move', 'make another node the leader of a partition, without failed requests', {
   takes: {
@@ -402,9 +258,14 @@ const leave = command('leave', 'remove this machine, or another node, from a clu
 A running node first hands its partitions over. This machine's replicas are
 deleted once their successors have caught up. No data is deleted. If the
 machine also runs a store or a member of etcd, replace those separately, with
-"ostraka disk replace" and etcdctl.`,
+"ostraka disk replace" and etcdctl.
+
+A host of a cluster that "cluster create" has made goes with "cluster retire".
+This command then makes it forget the cluster.`,
   examples: ['big', 'big --node h3'],
 }).action(async ({ context, folders, output, pool }, given) => {
+  const host = await findHost(folders, (await findDefinition(folders, pool))?.cluster?.name ?? pool);
+  if (host !== undefined) return forget(context, host, given);
   const target = await findCluster(folders, pool, given);
   const node =
     given.node ?? target.own?.node.name ?? refuse('EINVAL', 'this machine is not a node', 'Name the node to remove with --node.');
@@ -413,6 +274,26 @@ machine also runs a store or a member of etcd, replace those separately, with
   output.line(`Node "${node}" has left cluster "${target.name}".`);
   output.result({ name: target.name, node });
 });
+
+/** The other hosts are not told. `cluster retire` is what takes a host's store and member of etcd out of a cluster. */
+async function forget(context: Context, host: Host, given: { node: string | undefined; force: true | undefined }): Promise<void> {
+  const [{ folders, output }, { cluster, name, id }] = [context, host];
+  const isRemoved = (await knownHosts(host))?.hosts.some((each) => each.id === id && each.state === 'removed') === true;
+  if ((given.node ?? name) !== name || !(isRemoved || given.force))
+    refuse(
+      'EBUSY',
+      `"${given.node ?? name}" cannot leave as a mere node`,
+      `On another host, run: ostraka cluster retire ${cluster} --host ${given.node ?? name}`,
+    );
+  if ((await findDefinition(folders, cluster)) !== undefined) await refuseNodeMounts(folders, cluster);
+  await stopHost(host, true);
+  await beginAction(context, cluster, 'cluster-leave', { node: name })('ok');
+  await (await import('../../../node/membership.js')).forgetCluster(folders, cluster, !isRemoved);
+  await (await import('../../../hosts/set-up.js')).forgetHost(host);
+  if (!isRemoved) output.warning('the other hosts may still count on this one. Unless it was retired, replace it as a dead host.');
+  output.line(`This machine has forgotten cluster "${cluster}". To empty its disks, run: ostraka destroy ${storePool(cluster)}`);
+  output.result({ name: cluster, node: name });
+}
 
 async function removeOther(context: Context, target: FoundCluster, node: string): Promise<void> {
   await withEtcd(target, async (kv) => {
@@ -475,10 +356,7 @@ async function stopNode({ folders }: Context, name: string): Promise<void> {
 export const cluster = noun('cluster', 'run a pool on several machines, with etcd and S3 stores', {
   help: `
 Example:
-  ostraka cluster init big --etcd h1,h2,h3 \\
-    --disk 's3://big/a?endpoint=https://h1:9100' --zone h1 \\
-    --disk 's3://big/b?endpoint=https://h2:9100' --zone h2 \\
-    --disk 's3://big/c?endpoint=https://h3:9100' --zone h3
-  ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400
+  ostraka cluster create big --advertise h1 --disk /mnt/{a,b,c} --hosts 3
+  ostraka cluster join big --invite-file FILE --advertise h2 --disk /mnt/{a,b,c}
   ostraka cluster status big`,
-}).of([init, join, status, move, scope, partitionCommands, etcdCommands, leave]);
+}).of([create, invite, join, status, start, stop, retire, init, move, scope, partitionCommands, etcdCommands, leave]);

@@ -8,6 +8,7 @@ import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import type { ClusterSettings } from '../../../config/cluster-settings.js';
 import type { Folders } from '../../../config/folders.js';
 import { checkPoolName, findDefinition } from '../../../config/pool-definition.js';
+import { etcdSettings, findHost } from '../../../hosts/host.js';
 import { type Given, invalid } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 
@@ -119,7 +120,9 @@ export interface FoundCluster {
 /** @param name the cluster, or one of its partitions @throws OperatingError ENOENT if this machine does not know how to reach it */
 export async function findCluster(folders: Folders, name: string, given: EtcdArguments): Promise<FoundCluster> {
   const own = (await findDefinition(folders, name))?.cluster;
-  const etcd = etcdSettingsOf(given) ?? own?.etcd;
+  // A host has no node until enough others have joined.
+  const host = own === undefined ? await findHost(folders, name) : undefined;
+  const etcd = etcdSettingsOf(given) ?? own?.etcd ?? (host && etcdSettings(host));
   if (etcd !== undefined) return { name: own?.name ?? name, etcd, own };
   return refuse('ENOENT', `this machine is not a node of a cluster named "${name}"`, 'Give --etcd, or run the command on a node.');
 }

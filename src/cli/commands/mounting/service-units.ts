@@ -262,6 +262,40 @@ function serviceText(options: UnitOptions): string {
   );
 }
 
+export const hostUnitName = (cluster: string): string => `ostraka-host@${cluster}.service`;
+
+/** Returns the service of a cluster's host. @param options those of its store, with the supervisor's command */
+export function hostUnit(cluster: string, options: UnitOptions): string {
+  return lines(
+    `# Runs etcd, the store and the node of this host of the Ostraka cluster "${cluster}".`,
+    '# "ostraka cluster start" overwrites this file. Put your own settings in a drop-in ("systemctl edit").',
+    '[Unit]',
+    `Description=Host of Ostraka cluster ${cluster}`,
+    '# The disks are wanted, not required, so that the store starts when one is missing.',
+    mounts({ ...options, stores: true }),
+    '',
+    '[Service]',
+    'Type=notify',
+    'NotifyAccess=main',
+    environmentLines(options),
+    `ExecStart=${commandLine(options.command)}`,
+    'Restart=on-failure',
+    'RestartSec=3s',
+    '# The supervisor stops the node, the store and etcd in that order. If it crashes, they keep running and the next one adopts them.',
+    'KillMode=process',
+    '# The node may wait three minutes for slow uploads.',
+    'TimeoutStopSec=10min',
+    'TasksMax=infinity',
+    'LimitNOFILE=524288',
+    'OOMScoreAdjust=-900',
+    'OOMPolicy=continue',
+    hardening(false, true),
+    '',
+    '[Install]',
+    'WantedBy=multi-user.target',
+  );
+}
+
 function scrubText(options: UnitOptions): string {
   const { pool, command, user } = options;
   const { service, timer } = unitNames(pool);

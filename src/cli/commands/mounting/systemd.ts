@@ -137,7 +137,7 @@ function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: 
   output.warnings(mountOptionWarnings(lists, { root: ownUid() === 0 || byMount8, byMount8 }));
 }
 
-async function unitOptions(
+export async function unitOptions(
   context: Context,
   pool: string,
   mountpoint: string | undefined,
@@ -250,7 +250,7 @@ function scope(): string[] {
   return ownUid() === 0 ? [] : ['--user'];
 }
 
-function systemctl(args: readonly string[]): Promise<void> {
+export function systemctl(args: readonly string[]): Promise<void> {
   const units = args.filter((word) => word.includes('@')).flatMap((unit) => ['-u', unit]);
   return runProgram('systemctl', [...scope(), ...args], `For details, run: ${['journalctl', ...scope(), '-e', ...units].join(' ')}`);
 }

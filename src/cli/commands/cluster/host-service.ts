@@ -1,0 +1,120 @@
+/** `ostraka cluster start` and `stop`, and the supervisor of a host, which runs under systemd if that does, and otherwise under a keeper. */
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { systemClock } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { exists } from '../../../base/owned-files.js';
+import { findRegistry } from '../../../cluster/registry/registry.js';
+import { ownUid } from '../../../config/folders.js';
+import type { Connection } from '../../../hosts/connection.js';
+import { knownHosts, logOf, readHost, storePool, type Host } from '../../../hosts/host.js';
+import { STALLED_MS } from '../../../hosts/limits.js';
+import { findProcess, signalProcess, startProcess, stopProcess } from '../../../hosts/processes.js';
+import { KEEPER } from '../../../process/launch.js';
+import { serviceManagerOf } from '../../../process/service-manager.js';
+import { command } from '../../shared/command.js';
+import type { Context } from '../../shared/context.js';
+import { hostUnit, hostUnitName } from '../mounting/service-units.js';
+import { ownCommand, replaceFile, unitFolder } from '../mounting/system.js';
+import { isManaged, systemctl, unitOptions } from '../mounting/systemd.js';
+
+const POLL_MS = 100;
+
+const supervisorCommand = ({ cluster, id }: Host): string[] => [...ownCommand(), 'cluster-host', id, cluster];
+const unitPath = ({ cluster }: Host): string => join(unitFolder(undefined), hostUnitName(cluster));
+
+/** Several hosts with directories of their own, as in the demo, would share the unit's name. A user's services end with the session. */
+const usesSystemd = async (): Promise<boolean> => ownUid() === 0 && !process.env.OSTRAKA_CONFIG_DIR && isManaged();
+
+/** Starts whatever of the host does not run. Resolves with whether it will also start at boot. */
+export async function startHost(context: Context, host: Host): Promise<boolean> {
+  const [running, isService] = [await findProcess(host, 'host'), await usesSystemd()];
+  if (running !== undefined) signalProcess(running, 'SIGUSR2');
+  if (isService) {
+    const options = await unitOptions(context, storePool(host.cluster), undefined, { options: [], scrub: 'off' });
+    await replaceFile(unitPath(host), hostUnit(host.cluster, { ...options, command: supervisorCommand(host) }), 0o644);
+    await systemctl(['daemon-reload']);
+    await systemctl(['enable', '--now', hostUnitName(host.cluster)]);
+  } else if (running === undefined) await startProcess(host, 'host', [...KEEPER, ...supervisorCommand(host)]);
+  for (
+    const endMs = systemClock.monotonicMs() + STALLED_MS;
+    (await findProcess(host, 'host')) === undefined;
+    await systemClock.sleep(POLL_MS)
+  )
+    if (systemClock.monotonicMs() > endMs) refuse('EIO', 'the host has not started', `See ${logOf(host, 'host')}.`);
+  return isService;
+}
+
+/** @param forGood also removes the unit */
+export async function stopHost(host: Host, forGood = false): Promise<void> {
+  const hasUnit = (await usesSystemd()) && (await exists(unitPath(host)));
+  if (hasUnit) await systemctl([...(forGood ? ['disable', '--now'] : ['stop']), hostUnitName(host.cluster)]);
+  if (hasUnit && forGood) await rm(unitPath(host));
+  await stopProcess(host, 'host');
+  // A supervisor that was killed has left them running.
+  await (await import('../../../hosts/supervisor.js')).stopServices(host);
+}
+
+export async function withConnection<T>({ output }: Context, host: Host, use: (connection: Connection) => Promise<T>): Promise<T> {
+  const { Connection } = await import('../../../hosts/connection.js');
+  const connection = await Connection.open(host, (state) => output.progress('Waiting', { state }));
+  return use(connection).finally(() => {
+    connection.close();
+    output.endProgress();
+  });
+}
+
+export const start = command('start', "start this host's etcd, store and node", {
+  takes: {
+    '<NAME>': 'the cluster',
+    '--no-wait': 'do not wait until the cluster serves',
+    '--new-etcd': 'etcd is lost for good: start an empty one, for "ostraka recover"',
+  },
+  help: `
+This is for a host that "cluster create" or an invitation has set up. Under
+systemd, it starts at boot without this command. The cluster serves once most
+of its hosts run.`,
+  examples: ['big'],
+}).action(async ({ context, folders, output, pool }, { wait = true, newEtcd }) => {
+  const host = await readHost(folders, pool);
+  const known = await knownHosts(host);
+  (await import('../../../hosts/supervisor.js')).refuseRemoved(host, known);
+  if (known === undefined && host.plan === undefined)
+    refuse('EINVAL', 'this host has not finished joining', 'Repeat "ostraka cluster join".');
+  if (newEtcd && known !== undefined)
+    await withConnection(context, host, async (connection) => (await import('../../../hosts/set-up.js')).refoundEtcd(connection, known));
+  await startHost(context, host);
+  if (wait)
+    await withConnection(context, host, async (connection) => {
+      let withNodes = false;
+      await connection.until(async () => void (withNodes = (await findRegistry(connection.kv)) !== undefined));
+      await (await import('../../../hosts/readiness.js')).awaitServices(connection, { withNodes, ignoresEtcd: true });
+    });
+  output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);
+  output.result({ name: pool, host: host.name });
+});
+
+export const stop = command('stop', "stop this host's node, store and etcd", {
+  takes: { '<NAME>': 'the cluster' },
+  help: 'The node first hands its partitions over. "ostraka stop" ends only the node.',
+  examples: ['big'],
+}).action(async ({ folders, output, pool }) => {
+  const host = await readHost(folders, pool);
+  await stopHost(host);
+  output.line(`Host "${host.name}" of cluster "${pool}" has stopped.`);
+  output.result({ name: pool, host: host.name });
+});
+
+export const clusterHost = command('cluster-host', 'supervise the services of a host; "ostraka cluster start" runs this', {
+  takes: { '<ID>': "the host's id, by which other commands know this process", '<NAME>': 'the cluster' },
+  examples: ['ID big'],
+}).action(async ({ folders, pool }, { id }) => {
+  const host = await readHost(folders, pool);
+  if (host.id !== id) refuse('EINVAL', 'this host has another id', `Run: ostraka cluster start ${pool}`);
+  const [{ superviseHost }, { stderrLog }] = await Promise.all([
+    import('../../../hosts/supervisor.js'),
+    import('../../../process/logger.js'),
+  ]);
+  const ready = () => serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
+  await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), ready);
+});

@@ -1,0 +1,68 @@
+/** The options with which a machine joins a cluster, and the addresses that they give. */
+import { createSocket } from 'node:dgram';
+import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
+import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { parseCount } from '../../../base/values/number.js';
+import { DEFAULT_LISTEN, parseListen } from '../../../config/s3-settings.js';
+import { invalid } from '../../shared/parameters.js';
+import { parseServerUrl } from './etcd-options.js';
+
+export const PEER_PORT = 9400;
+
+type Address = ReturnType<typeof parseListen>;
+
+export const NODE_OPTIONS = {
+  '--node <LABEL>': "the machine's name in the cluster (default: the advertised name, or with --etcd the host name)",
+  '--listen <ADDRESS:PORT>': `where to serve S3 (default: ${DEFAULT_LISTEN})`,
+  '--cert <FILE>': 'serve S3 over HTTPS with this certificate chain, in PEM',
+  '--key <FILE>': "the certificate's private key, in PEM",
+} as const;
+
+export function inRange(text: string, option: string, min: number, max: number, value = parseCount(text), unit = ''): number {
+  if (value !== undefined && Number.isInteger(value) && value >= min && value <= max) return value;
+  return invalid(option, text, `Give a whole number${unit} from ${min} to ${max}.`);
+}
+
+/** @throws OperatingError EINVAL */
+export function parseAdvertised(advertise: string): Address {
+  const url = parseServerUrl(advertise, '--advertise', { scheme: 'https', port: PEER_PORT });
+  const advertised = { host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)) };
+  if (['0.0.0.0', '::'].includes(advertised.host))
+    throw new OperatingError('EINVAL', 'other nodes cannot connect to a wildcard address', {
+      hint: "Advertise this machine's own address, and give the wildcard with --peer-listen.",
+    });
+  return advertised;
+}
+
+/** @throws OperatingError EINVAL */
+export function parsePeerListen(text: string): Address {
+  const listen = parseListen(text);
+  if (listen.port === 0) refuse('EINVAL', '--peer-listen needs a fixed port');
+  return listen;
+}
+
+/** Connecting a UDP socket sends nothing, and makes the kernel choose the source address. */
+async function sourceAddress({ hostname, port }: URL): Promise<string> {
+  const { address, family } = await lookup(hostname.replace(/^\[|\]$/g, ''));
+  const socket = createSocket(family === 6 ? 'udp6' : 'udp4');
+  try {
+    socket.connect(Number(port || 443), address);
+    await once(socket, 'connect');
+    return socket.address().address;
+  } finally {
+    socket.close();
+  }
+}
+
+/**
+ * Returns the address from which this machine reaches these servers. It is a loopback address only if all of them are on this machine.
+ * @throws OperatingError EINVAL if it has no route to any
+ */
+export async function addressTowards(urls: readonly string[]): Promise<string> {
+  const found = await Promise.all(urls.map((url) => sourceAddress(new URL(url)).catch(ignoreFailure)));
+  const addresses = found.filter((address) => address !== undefined);
+  const chosen = addresses.find((address) => !/^(127\.|::1$)/.test(address)) ?? addresses[0];
+  if (chosen !== undefined) return chosen;
+  return refuse('EINVAL', "this machine's address cannot be determined", 'Give it with --advertise.');
+}

@@ -1,0 +1,75 @@
+/** Waits until the cluster has been seen in the state that a command is about to report (I15). */
+import { requestStatus } from '../admin/client/pool-status.js';
+import { partitionNames } from '../cluster/api/partition-name.js';
+import { activeHosts, type HostRecord } from '../cluster/registry/hosts.js';
+import { partitionsOf, readRegistry } from '../cluster/registry/registry.js';
+import { holderReports } from '../cluster/registry/report.js';
+import type { DiskReport, StatusReport } from '../monitoring/api/status-report.js';
+import type { Connection, Waiting } from './connection.js';
+import { memberOf, wantedMembers } from './etcd-member.js';
+import { STORE_BUCKET } from './host.js';
+import { askPool } from './pools.js';
+
+/** Asks the leaders through this host's node. */
+export async function partitionStates({ kv, host }: Connection): Promise<StatusReport[]> {
+  const states: StatusReport[] = [];
+  for (const pool of partitionNames((await readRegistry(kv)).config)) states.push(await askPool(host, pool, requestStatus));
+  return states;
+}
+
+export const storeIn = ({ disks }: StatusReport, { id }: Pick<HostRecord, 'id'>): DiskReport | undefined =>
+  disks.find(({ path }) => path.startsWith(`s3://${STORE_BUCKET}/${id}/`));
+
+interface Wanted {
+  /** A rebuild must not wait for etcd, which takes no member while another is down. */
+  readonly ignoresEtcd?: boolean;
+  readonly withNodes?: boolean;
+}
+
+/** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */
+export function awaitServices(connection: Connection, { ignoresEtcd = false, withNodes = false }: Wanted = {}): Promise<void> {
+  const { host, etcd, kv } = connection;
+  return connection.until(async (): Promise<Waiting | void> => {
+    const { list, states } = await connection.hosts();
+    const active = activeHosts(list);
+    const running = active.filter(({ id }) => id === host.id || states.has(id));
+    const problems = running.flatMap(({ id, name }) => states.get(id)?.problems.map((text) => `; ${name}: ${text}`) ?? []).join('');
+    const late = running.find(({ id }) => (states.get(id)?.obeys ?? 0) < list.version);
+    if (late !== undefined) return { state: `host "${late.name}" is not ready${problems}` };
+    const members = await etcd.members();
+    const voters = active.filter((each) => memberOf(members, each)?.isLearner === false);
+    if (!ignoresEtcd && voters.length < wantedMembers(list))
+      return { state: `etcd has ${voters.length} of its ${wantedMembers(list)} members${problems}` };
+    if (!withNodes) return;
+    const { alive, leaders, config } = await readRegistry(kv);
+    if (typeof alive.get(host.name)?.endpoint !== 'string') return { state: `the node is not running${problems}` };
+    const idle = partitionsOf(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
+    if (idle !== undefined) return { state: `partition ${idle} has no leader` };
+  });
+}
+
+export function waitingFor(what: string, { pool, jobs, problems }: StatusReport): Waiting {
+  const job = jobs.find(({ kind, state }) => (kind === 'heal' || kind === 'drain') && state === 'running');
+  const detail = job ? ` (${job.kind}: ${job.done_items} of ${job.total_items})` : problems.map(({ message }) => ` ${message}`).join('');
+  return { state: `${what} in pool "${pool}".${detail}`, advances: job !== undefined };
+}
+
+/** Waits until every blob has all its shards on stores that are online, every replica is current, and every member of etcd answers. */
+export function awaitRedundancy(connection: Connection): Promise<void> {
+  const { etcd, kv } = connection;
+  return connection.until(async (): Promise<Waiting | void> => {
+    for (const status of await partitionStates(connection)) {
+      const { disks, endangered_blobs: endangered, survival, problems } = status;
+      const isWhole = endangered === 0 && survival?.counting !== true && !problems.some(({ code }) => code.startsWith('blobs-'));
+      if (!isWhole || disks.some(({ state }) => state !== 'online')) return waitingFor('redundancy is not back', status);
+    }
+    const registry = await readRegistry(kv);
+    for (const partition of partitionsOf(registry.config)) {
+      const late = holderReports(registry, partition).find(({ state }) => state === 'behind' || state === 'offline');
+      if (late !== undefined)
+        return { state: `the replica of partition ${partition} on "${late.node}" is ${late.state}`, advances: late.state === 'behind' };
+    }
+    for (const member of await etcd.members())
+      if (!(await etcd.isHealthy(member))) return { state: `etcd's member ${member.peerUrls.join()} does not answer` };
+  });
+}
