@@ -50,8 +50,7 @@ t.test('the demo', async (t) => {
   await first.clients[0]?.send(new PutObjectCommand({ ...object, Body }));
   t.equal((await fetch(new URL('/healthz', first.demo.console))).status, 200);
   const [node = ''] = first.demo.commands;
-  await run(node, ['stop', 'demo'], { limitMs: 200_000 });
-  await run(node.replace('/node/', '/store/'), ['stop', 'store'], { limitMs: 200_000 });
+  await run(node, ['cluster', 'stop', 'demo'], { limitMs: 200_000 });
   t.equal(await (await first.clients[2]?.send(new GetObjectCommand(object)))?.Body?.transformToString(), Body, 'without a host');
   await first.stop();
   const second = await start();

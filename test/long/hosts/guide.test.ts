@@ -1,0 +1,115 @@
+/** Runs the commands of the cluster's guide as they are printed, and loses, replaces, adds and retires hosts under load. */
+import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
+import { cp, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { ListBucketsCommand, type S3Client } from '@aws-sdk/client-s3';
+import t from 'tap';
+import { packageRoot } from '../../../src/base/package-root.js';
+import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
+import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { History, Load, s3ClientOf } from '../../support/cluster/rig/load.js';
+import { Machines } from '../../support/cluster/rig/machines.js';
+import { until } from '../../support/pool.js';
+
+type Line = readonly [host: string, command: string];
+
+async function guideBlocks(): Promise<Line[][]> {
+  const guide = await readFile(join(packageRoot, 'docs/guides/cluster.md'), 'utf8');
+  const linesOf = (block: string): Line[] => [...block.matchAll(/^(h\d)\$ (.*)$/gm)].map(([, host = '', command = '']) => [host, command]);
+  return [...guide.matchAll(/```console\n(.*?)```/gs)].map(([block]) => linesOf(block));
+}
+
+t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }, async (t) => {
+  const [setUp = [], [[, start] = ['', '']] = [], growth = [], replacement = []] = await guideBlocks();
+  const machines = await Machines.create(t, 5);
+  const type = async (lines: readonly Line[]): Promise<string> => {
+    let printed = '';
+    for (const [host, command] of lines) printed += (await machines.run(host, command)).stdout;
+    return printed;
+  };
+  const status = (host: string): Promise<ClusterReport> => machines.json(host, 'ostraka cluster status big');
+  const isHealthy = async (host: string): Promise<boolean> => {
+    const { code, stdout } = await machines.run(host, 'ostraka cluster status big --check', true);
+    if (code !== 0) throw new Error(stdout);
+    return true;
+  };
+  const membersOn = async (host: string): Promise<string[]> =>
+    (await status(host)).etcd.flatMap(({ url, online }) => (online ? new URL(url).hostname : [])).sort();
+
+  t.ok(setUp.length <= 5, 'at most five commands');
+  t.notMatch(JSON.stringify([setUp, start, growth, replacement]), /etcdctl/);
+  const printed = await type(setUp);
+  t.match(printed, /1 TB of data takes 2\.25 TB.*Any 1 of the 3 hosts may fail\. So may 1 disk/s);
+  t.ok(printed.includes(setUp[1]?.[1].replace('h2', 'HOST').replace('/mnt/{a,b,c}', '/mnt/a /mnt/b /mnt/c') ?? '?'), 'the next line');
+  const [accessKeyId = '', secretAccessKey = ''] = [/access.key\W+(\w{16,})/i, /secret(?:.key)?\W+(\S{30,})/i].map(
+    (each) => each.exec(printed)?.[1],
+  );
+  const client = (host: string): S3Client => s3ClientOf(`http://${machines.place(host).address}:9000`, { accessKeyId, secretAccessKey });
+  const [history, second, third] = [new History(), client('h2'), client('h3')];
+  t.ok(await history.write(client('h1'), 'photos/first', history.newValue(400_000)), 'the first PUT');
+  t.match(
+    (await status('h2')).hosts,
+    ['h1', 'h2', 'h3'].map((name) => ({ name, disks: [...'abc'].map((disk) => ({ path: `/mnt/${disk}`, state: 'online' })) })),
+  );
+
+  const buckets = ['photos', 'second', 'third'];
+  for (const bucket of buckets.slice(1)) await machines.run('h1', `ostraka bucket create big ${bucket} --owner alice`);
+  const load = new Load(history, buckets);
+  t.teardown(() => load.stop());
+  load.through(third);
+  await load.progress([third], 3);
+
+  await cp(join(machines.folder('h1'), 'config'), join(machines.root, 'old-config'), { recursive: true });
+  await machines.destroy('h1');
+  await load.progress([third], 3);
+  t.match(await type(replacement), /Redundancy is back/);
+  for (const pool of ['big.1', 'big.2']) {
+    const { disks, endangered_blobs: endangered } = await machines.json<StatusReport>('h2', `ostraka status ${pool}`);
+    t.same(
+      [endangered, disks.flatMap(({ role, path, state }) => (role === 'data' ? `${/\/\/(h\d)/.exec(path)?.[1]} ${state}` : []))],
+      [0, ['h2 online', 'h3 online', 'h4 online']],
+      pool,
+    );
+  }
+  t.same(await membersOn('h2'), ['h2', 'h3', 'h4']);
+
+  await t.test('the replaced host is shut out', async (t) => {
+    await cp(join(machines.root, 'old-config'), join(machines.folder('h1'), 'config'), { recursive: true });
+    t.not((await machines.run('h1', 'ostraka cluster status big', true)).code, 0, 'of etcd');
+    t.match(await machines.logs('h2'), /revoked/);
+    const idOf = async (host: string): Promise<string> =>
+      (JSON.parse(await readFile(join(machines.folder(host), 'config/big.host/host.json'), 'utf8')) as { id: string }).id;
+    for (const host of ['h2', 'h3', 'h4']) {
+      const keys = await machines.json<{ access_key: string }[]>(host, 'ostraka key list big-store');
+      t.same(keys.map((key) => key.access_key).sort(), (await Promise.all(['h2', 'h3', 'h4'].map(idOf))).sort(), `of the store of ${host}`);
+    }
+  });
+
+  await type(growth.slice(0, 1));
+  await load.progress([third], 3);
+  const four = ['h2', 'h3', 'h4', 'h5'];
+  t.same(
+    (await status('h5')).hosts?.map(({ name }) => name),
+    four,
+  );
+  await Promise.all(four.map((host) => machines.cutPower(host)));
+  await Promise.all(four.map((host) => machines.run(host, start)));
+  await load.progress([third], 3);
+  await second.send(new ListBucketsCommand({}));
+
+  await type(growth.slice(1));
+  await load.progress([third], 3);
+  await load.stop();
+  t.same(await membersOn('h3'), ['h3', 'h4', 'h5']);
+  await until('the cluster is healthy', () => isHealthy('h3'), 200_000);
+  await until('the retired host knows it', async () => (await machines.run('h2', 'ostraka cluster leave big', true)).code === 0, 200_000);
+
+  // Only the hosts that came later remain, so every read needs shards that were rebuilt or moved.
+  await machines.destroy('h2');
+  await machines.destroy('h3');
+  await history.readAll([client('h4'), client('h5')]);
+  t.same(history.violations(), {}, 'no acknowledged write is lost');
+  t.same(history.unexpected, []);
+  t.comment(JSON.stringify(history.outcomes));
+});

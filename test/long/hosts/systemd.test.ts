@@ -1,0 +1,69 @@
+/** A host as a service of a real systemd. The other two hosts run in the same container, with directories of their own. */
+import { readFile } from 'node:fs/promises';
+import t from 'tap';
+import { exists } from '../../../src/base/owned-files.js';
+import { findEtcd } from '../../../src/hosts/etcd-member.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { cannotBoot, Container } from '../../support/container.js';
+import { mainProgram, until } from '../../support/pool.js';
+
+const UNIT = 'ostraka-host@big.service';
+const LIMIT_MS = 300_000;
+const skip = lacksEtcd() || ((await cannotBoot()) ?? false);
+
+t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
+  const container = await Container.create(t);
+  const binds = [
+    { from: await findEtcd(), to: '/usr/bin/etcd' },
+    { from: '/usr/bin/openssl', to: '/usr/bin/openssl' },
+  ];
+  await container.boot(binds);
+  const run = (...words: string[]) => container.run(words, { limitMs: LIMIT_MS });
+  const ostraka = (host: number, ...words: string[]) => {
+    const own = ['CONFIG', 'STATE', 'RUN'].map((name): [string, string] => [`OSTRAKA_${name}_DIR`, `/srv/h${host}/${name}`]);
+    return container.run([process.execPath, mainProgram, 'cluster', ...words], {
+      limitMs: LIMIT_MS,
+      env: host === 1 ? {} : Object.fromEntries(own),
+    });
+  };
+  const options = (host: number): string[] => {
+    const port = 31_000 + (process.pid % 50) * 30 + (host - 1) * 10;
+    return ['--node', `h${host}`, '--advertise', `127.0.0.1:${port}`, '--listen', `127.0.0.1:${port + 5}`, '--disk', `/srv/disk${host}`];
+  };
+  const healthy = (): Promise<void> =>
+    until('the cluster is healthy', () => ostraka(1, 'status', 'big', '--check').then(Boolean), LIMIT_MS, 1000);
+  const processes = async (): Promise<string> =>
+    (await container.run(['systemctl', 'status', '--full', '-n0', UNIT], { mayFail: true })).stdout;
+  const etcdPid = (): Promise<string> => run('cat', '/run/ostraka/big.etcd-pid').then(({ stdout }) => stdout);
+  await run('mkdir', '/srv/disk1', '/srv/disk2', '/srv/disk3');
+
+  t.match((await ostraka(1, 'create', 'big', '--partitions', '1', ...options(1))).stdout, /starts at every boot/);
+  for (const host of [2, 3]) await ostraka(host, 'join', 'big', '--invite-file', '/etc/ostraka/big.host/invitation', ...options(host));
+  await healthy();
+  for (const service of [/bin\/etcd --name=h1/, /main\.js big-store /, /main\.js big /]) t.match(await processes(), service);
+  t.same((await run('systemd-analyze', 'verify', UNIT)).stderr, '');
+
+  const etcd = await etcdPid();
+  await run('systemctl', 'kill', '--kill-whom=main', '--signal=KILL', UNIT);
+  const isBack = async (): Promise<boolean> =>
+    (await container.show(UNIT, 'NRestarts')) === '1' && (await container.show(UNIT, 'SubState')) === 'running';
+  await until('systemd restarts the supervisor', isBack, LIMIT_MS);
+  await healthy();
+  t.equal(await etcdPid(), etcd, 'which adopts etcd');
+
+  await ostraka(1, 'stop', 'big');
+  t.notMatch(await processes(), /bin\/etcd --name|main\.js big/, 'a stop leaves nothing running');
+  await ostraka(1, 'start', 'big');
+  await container.powerOff();
+  t.match(await readFile(container.file('/var/lib/ostraka/big.log'), 'utf8'), /the node has stopped/);
+  await container.boot(binds);
+  await Promise.all([2, 3].map((host) => ostraka(host, 'start', 'big')));
+  await healthy();
+  t.equal(await container.show(UNIT, 'SubState'), 'running', 'the host has started at boot');
+
+  await ostraka(1, 'leave', 'big', '--force');
+  t.same(await Promise.all([`/etc/systemd/system/${UNIT}`, '/etc/ostraka/big.host'].map((path) => exists(container.file(path)))), [
+    false,
+    false,
+  ]);
+});
