@@ -51,7 +51,21 @@ async function readImports(folder: string): Promise<Map<string, string[]>> {
   return imports;
 }
 
-const LOCAL = ['config', 'process', 'pool', 'backup', 'migration', 'targets', 'monitoring', 'admin', 'node', 'daemon', 'cli', 'packaging'];
+const LOCAL = [
+  'config',
+  'process',
+  'pool',
+  'backup',
+  'migration',
+  'targets',
+  'monitoring',
+  'admin',
+  'node',
+  'daemon',
+  'hosts',
+  'cli',
+  'packaging',
+];
 
 /** Packages and Node modules that only some services may use. */
 const owners: Readonly<Record<string, readonly string[]>> = {
@@ -62,9 +76,9 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   // packaging/ runs only at build time.
   'node:fs': ['base', 'index', ...LOCAL],
   'node:fs/promises': ['base', 'index', 'frontend', 'cluster', ...LOCAL],
-  'node:child_process': ['process', 'backup', 'node', 'cli', 'packaging'],
-  // frontend/ computes S3's digests and signatures. It gets its randomness from base/.
-  'node:crypto': ['base', 'frontend'],
+  'node:child_process': ['process', 'backup', 'node', 'hosts', 'cli', 'packaging'],
+  // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs invitations.
+  'node:crypto': ['base', 'frontend', 'hosts'],
   '@grpc/grpc-js': ['cluster'],
   protobufjs: ['cluster'],
   commander: ['cli', 'packaging'],

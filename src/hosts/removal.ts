@@ -107,7 +107,7 @@ export async function retireHost(connection: Connection, name: string, isDead: b
       );
     return isDead ? releaseDead(connection, old) : connection.putHosts({ ...old, state: 'leaving' });
   };
-  if (old.state === 'active' || (isDead && old.state === 'leaving')) await connection.until(() => connection.exclusively(begin));
+  if (old.state !== 'removed') await connection.until(() => connection.exclusively(begin));
   await finishRemoval(connection, old, isDead);
   await awaitServices(connection, { withNodes: isFormed });
   if (isFormed) await awaitRedundancy(connection);

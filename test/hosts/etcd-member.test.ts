@@ -11,7 +11,7 @@ import { newUuid } from '../../src/base/data/ids.js';
 import { DAY_MS, MiB } from '../../src/base/limits.js';
 import { hostFiles } from '../../src/base/user-folders.js';
 import { describeProtection } from '../../src/cli/commands/cluster/hosts.js';
-import { keyPairOf } from '../../src/hosts/admission.js';
+import { invite, keyPairOf, parseInvitation, requestAdmission, serveAdmission } from '../../src/hosts/admission.js';
 import { ensureAuthority, ensureCertificate, revokeHosts } from '../../src/hosts/certificates.js';
 import { Connection } from '../../src/hosts/connection.js';
 import { ensureEtcd, reclaimSpace, stopEtcd } from '../../src/hosts/etcd-member.js';
@@ -89,6 +89,14 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
     t.ok((await space()).fileBytes > 15 * MiB, 'not while another host has the lock');
     await reclaimSpace(connection, log, MiB);
     t.ok((await space()).fileBytes < 4 * MiB);
+  });
+
+  await t.test('a certificate from the future is put down to the clock', async (t) => {
+    await ensureCertificate(host, Date.now() + 300 * DAY_MS);
+    const server = await serveAdmission(host, log);
+    t.teardown(() => void server.close());
+    await t.rejects(requestAdmission(parseInvitation(await invite(host, 0), 'big'), host), /clock is more than a day away/);
+    t.equal(await ensureCertificate(host, Date.now()), true, 'and is replaced once the clock is right');
   });
 
   await t.test('refuses a revoked host', async (t) => {

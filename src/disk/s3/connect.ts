@@ -1,8 +1,8 @@
 /** Creates the client of an S3 store. The AWS SDK is loaded at the first call, so a pool without stores never pays for it. */
 import { readAuthorities } from '../../base/crypto/authorities.js';
+import { readHostAccess } from '../../base/net/host-access.js';
 import { parseStoreAddress } from './address.js';
 import type { StoreCredentials } from './credentials.js';
-import { readHostAccess } from './host-access.js';
 import { TIMEOUT_MS } from './limits.js';
 import type { VersionedClient } from './versioned-client.js';
 
