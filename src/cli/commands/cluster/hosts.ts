@@ -99,7 +99,7 @@ export const create = command('create', 'make this machine the first host of a n
 It makes the certificates, creates the pool NAME-store on the disks, starts
 that and etcd, and prints the command for the next host. etcd and openssl must
 be installed. If the command is interrupted, repeat it.`,
-  examples: ['big --advertise h1 --disk /mnt/{a,b,c} --hosts 3 --listen :9000'],
+  examples: ['big --advertise h1 --disk /mnt/{a,b,c} --hosts 3'],
 }).action(async ({ context, folders, output, pool: name }, given) => {
   const hosts = inRange(given.hosts, '--hosts', HOSTS_MIN, POOL_DISKS_MAX - 1);
   const code = given.code ?? defaultCode(hosts);
