@@ -563,6 +563,26 @@ export interface Operations {
         /** The alarms that etcd has raised, such as NOSPACE. */
         alarms: ReadonlyArray<string>;
       }>;
+      /** Only a cluster that `cluster create` has made has them. */
+      hosts?: ReadonlyArray<{
+        name: string;
+        address: string;
+        online: boolean;
+        /** The host is being retired or replaced. */
+        leaving: boolean;
+        /** K+M of the host's store. */
+        code: string;
+        /** That of the host's store, or unknown. */
+        health: string;
+        /** Their state is unknown while the host or its store is down. */
+        disks: ReadonlyArray<{
+          path: string;
+          state: string;
+          size_bytes: number | null;
+          used_bytes: number | null;
+        }>;
+        problems: ReadonlyArray<string>;
+      }>;
       nodes: ReadonlyArray<{
         name: string;
         zone: string | null;

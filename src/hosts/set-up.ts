@@ -16,10 +16,11 @@ import { DAY_MS } from '../base/limits.js';
 import { tryPort } from '../base/net/ports.js';
 import { hostFiles } from '../base/user-folders.js';
 import { parseCode, type Code } from '../base/values/code.js';
-import { HOSTS_KEY, SETTINGS_PREFIX } from '../cluster/api/keys.js';
+import { HOSTS_KEY } from '../cluster/api/keys.js';
 import { activeHosts, presentHosts, type HostList, type HostRecord } from '../cluster/registry/hosts.js';
 import { encodeRecord, LEASE_SECONDS } from '../cluster/registry/records.js';
 import { findRegistry } from '../cluster/registry/registry.js';
+import { putScope } from '../cluster/registry/scope.js';
 import { ensureFolder, type Folders } from '../config/folders.js';
 import { changeDefinition, checkPoolName, dataPlaces, findDefinition, nameTaken } from '../config/pool-definition.js';
 import { DEFAULT_REGION, formatListen, type Listening } from '../config/s3-settings.js';
@@ -164,10 +165,7 @@ export async function prepareFounder(folders: Folders, wanted: WantedHost): Prom
 }
 
 function putFirstList(connection: Connection, list: HostList): Promise<void> {
-  const puts = [
-    { put: HOSTS_KEY, value: encodeRecord(list) },
-    { put: `${SETTINGS_PREFIX}scope`, value: Buffer.from('all') },
-  ];
+  const puts = [{ put: HOSTS_KEY, value: encodeRecord(list) }, putScope('all')];
   return connection.until(async () => void (await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts)));
 }
 

@@ -1,6 +1,5 @@
 /** What the name of a cluster stands for in a command: all of its partitions, or partition 0 alone, as in the first releases. */
 import { Buffer } from 'node:buffer';
-import type { KeyValueStore } from '../api/key-value.js';
 import { SETTINGS_PREFIX } from '../api/keys.js';
 import type { Registry } from './registry.js';
 
@@ -13,6 +12,4 @@ export function scopeOf({ settings }: Pick<Registry, 'settings'>): Scope {
   return Buffer.from(settings.get(NAME)?.value ?? []).toString() === 'all' ? 'all' : 'one';
 }
 
-export async function setScope(kv: KeyValueStore, scope: Scope): Promise<void> {
-  await kv.transact([], [{ put: SETTINGS_PREFIX + NAME, value: Buffer.from(scope) }]);
-}
+export const putScope = (scope: Scope): { put: string; value: Buffer } => ({ put: SETTINGS_PREFIX + NAME, value: Buffer.from(scope) });

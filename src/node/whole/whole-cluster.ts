@@ -8,7 +8,7 @@ import { callsOver, serveCalls, type CallServer, type Calling } from '../../clus
 import type { Peers } from '../../cluster/peers/peers.js';
 import { checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { partitionsOf, readRegistry } from '../../cluster/registry/registry.js';
-import { type Scope, scopeOf, setScope } from '../../cluster/registry/scope.js';
+import { putScope, type Scope, scopeOf } from '../../cluster/registry/scope.js';
 import { partitionFolders, serviceSocket } from '../../config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../monitoring/alerts/limits.js';
 import { chooseReceivers, receiverReport, type Receiver, type ReceiverEdit } from '../../monitoring/alerts/receivers.js';
@@ -56,7 +56,7 @@ export class WholeClusterService implements WholeCluster {
     const { kv, view, cluster } = this.options;
     if (wanted !== undefined) {
       if (wanted === 'all') checkNodesKnow(view.registry, 'whole-cluster', 'one name for all partitions');
-      await setScope(kv, wanted);
+      await kv.transact([], [putScope(wanted)]);
       await view.refresh();
     }
     return { cluster: cluster.name, partitions: view.partitions, scope: scopeOf(view.registry) };

@@ -53,6 +53,8 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
     ['h1', 'h2', 'h3'].map((name) => ({ name, disks: [...'abc'].map((disk) => ({ path: `/mnt/${disk}`, state: 'online' })) })),
   );
 
+  t.match(await machines.json('h3', 'ostraka cluster scope big'), { scope: 'all' });
+
   const buckets = ['photos', 'second', 'third'];
   for (const bucket of buckets.slice(1)) await machines.run('h1', `ostraka bucket create big ${bucket} --owner alice`);
   const load = new Load(history, buckets);
