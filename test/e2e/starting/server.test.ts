@@ -62,7 +62,7 @@ t.test("the guides' commands work as they are printed", async (t) => {
   for (const words of rest.map(wordsOf)) {
     if (words[0] === 'disk') for (const name of await readdir(second)) await rm(join(second, name), { recursive: true, force: true });
     const { code, stderr } = await server.ostraka(words);
-    t.equal(code, words[0] === 'doctor' ? 7 : 0, `${words.join(' ')} ${stderr}`);
+    t.equal(code, words.join(' ') === 'doctor main' ? 7 : 0, `${words.join(' ')} ${stderr}`);
   }
   t.match(await server.json('status', 'main'), { health: 'good' });
 });
