@@ -30,12 +30,24 @@ export async function refuseBareDirectories(directories: readonly string[], outc
   }
 }
 
-/** Says for each directory that will not last why that is so. @param needsVolume the files of a container do not count */
-export async function fleetingDirectories(directories: readonly string[], needsVolume: boolean): Promise<Map<string, string>> {
+/**
+ * Says for each directory that will not last why that is so.
+ * @param needsVolume the files of a container do not count
+ * @param disks no other directory may share a file system with one of these
+ */
+export async function fleetingDirectories(
+  directories: readonly string[],
+  needsVolume: boolean,
+  disks: readonly string[],
+): Promise<Map<string, string>> {
   const [mounts, physical, found] = [await mountTable(), await pathResolver(), new Map<string, string>()];
   for (const directory of directories) {
     const { path } = await physical(directory);
-    if (/^(tmpfs|ramfs)$/.test(mountOf(mounts, path)?.type ?? '')) found.set(directory, 'is in memory, so a reboot loses it');
+    const disk = disks.includes(directory)
+      ? undefined
+      : disks.find((each) => mountOf(mounts, each)?.device === mountOf(mounts, path)?.device);
+    if (disk !== undefined) found.set(directory, `is on the file system of the disk ${disk}, and is lost with it`);
+    else if (/^(tmpfs|ramfs)$/.test(mountOf(mounts, path)?.type ?? '')) found.set(directory, 'is in memory, so a reboot loses it');
     else if (needsVolume && isNoVolume(mounts, path)) found.set(directory, 'is on no volume, so it is lost with the container');
   }
   return found;

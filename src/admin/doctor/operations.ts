@@ -10,6 +10,7 @@ import { parseStoreAddress } from '../../disk/s3/address.js';
 import { digestOf } from '../../frontend/console/api/secrets.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { dismissedKey, encodeSetting, jsonSetting } from '../../index/schema/pool-rows.js';
+import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { Host } from '../api/host.js';
 import { operation } from '../api/operation.js';
 import { fleetingDirectories } from '../disks/bare-directories.js';
@@ -24,8 +25,15 @@ async function isInOwnBucket({ store }: Host, address: string): Promise<boolean>
   return bucket !== undefined && (await store.list(bucket, options)).objects.length > 0;
 }
 
-async function fleetingPlaces(host: Host, addresses: readonly string[]): Promise<Map<string, string>> {
-  const found = await fleetingDirectories(addresses.filter(isDirectoryAddress), host.isServer);
+async function fleetingPlaces(host: Host, { disks, survival }: StatusReport, backups: readonly string[]): Promise<Map<string, string>> {
+  const places = disks.map(({ path }) => path);
+  const addresses = [...places, ...backups];
+  // If all disks share one device, another point says that its failure loses everything.
+  const found = await fleetingDirectories(
+    addresses.filter(isDirectoryAddress),
+    host.isServer,
+    survival?.on_one_device === true ? [] : places.filter(isDirectoryAddress),
+  );
   for (const address of addresses.filter(isStoreAddress))
     if (await isInOwnBucket(host, address).catch(orElse(false))) found.set(address, 'lies in a bucket of this pool, and is lost with it');
   return found;
@@ -47,7 +55,11 @@ async function findings(host: Host): Promise<Finding[]> {
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
     backupKeys: new Map(backupKeys),
-    fleeting: await fleetingPlaces(host, [...status.disks.map(({ path }) => path), ...definitions.map(({ target }) => target.address)]),
+    fleeting: await fleetingPlaces(
+      host,
+      status,
+      definitions.map(({ target }) => target.address),
+    ),
     ownHosts: [hostname().toLowerCase(), ...Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address))],
   });
 }

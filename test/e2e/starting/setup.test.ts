@@ -71,10 +71,22 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
   await pool.ostraka(['backup', 'change-key', 'nas', 'daily', '--new-key-file', at('smtp.password')]);
   await doctor('--undismiss', 'off-site');
   t.same(await open(), ['off-site', 'backup-key:daily']);
+
+  await pool.ostraka(['console', 'enable', 'nas', '--listen', '127.0.0.1:0', '--domain', 'nas.example']);
+  const again = await setUp('--dry-run');
+  t.match(again.stdout, /console enable .* --domain nas\.example/, 'a repetition keeps the options of the console');
+  t.notMatch(again.stdout, /backup add/, 'and leaves the backup alone');
+  t.match((await setUp(`--dry-run --backup ${at('other')}`)).stdout, /backup add nas daily-2 /);
+  t.match((await setUp('--dry-run --backup ssh://far/tank --backup-key-file key')).stderr, /belongs only with/);
+  await pool.ostraka(['backup', 'remove', 'nas', 'daily']);
+  t.match((await setUp(`--dry-run --backup-key-file ${at('absent')}`)).stderr, /holds a backup already/);
+  t.match((await setUp(`--smtp-password-file ${at('absent')}`)).stderr, /does not exist[^]*Nothing was changed/);
 });
 
 t.test('the questions', { skip }, async (t) => {
   const [pool, hook] = [await TestPool.create(t, { name: 'nas', disks: 2, raw: true }), await startWebhook(t)];
+  const keyAlone = ['setup', 'nas', '--disk', ...pool.disks, '--key-file', 'key', '--no-alert', '--dry-run'];
+  await t.rejects(pool.ostraka(keyAlone), /needs --encrypt/);
   const child = spawn('script', ['-qec', `"${process.execPath}" "${mainProgram}" setup ${NO_BOOT}`, '/dev/null'], { env: pool.env });
   const ended = once(child, 'close');
   let [shown, read] = ['', 0];

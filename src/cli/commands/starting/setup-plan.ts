@@ -1,7 +1,8 @@
 /** Turns the answers of `ostraka setup` into ordinary commands. It leaves out what is done already, so a failed run can be repeated. */
 import { join, resolve } from 'node:path';
 import { poolStatus } from '../../../admin/client/pool-status.js';
-import { refuse } from '../../../base/errors.js';
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { ignoreFailure, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { normaliseDestination } from '../../../backup/open-destination.js';
@@ -12,14 +13,17 @@ import { readReceivers } from '../../../monitoring/alerts/receivers.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
 import type { Context } from '../../shared/context.js';
+import { refuseKey } from '../backups/places.js';
 import { unitNames } from '../mounting/service-units.js';
 import { readText, unitFolder } from '../mounting/system.js';
 import { isManaged } from '../mounting/systemd.js';
 import { fstabLinesOf } from '../pools/destroy.js';
-import { isOff, type Answers } from './setup-questions.js';
+import { isOff, type Answers, type Present } from './setup-questions.js';
 
 const BACKUP_NAME = 'daily';
 const BACKUP_KEEP = 'daily=30,monthly=12';
+/** The command that follows reports a destination that does not answer. */
+const PROBE_MS = 10_000;
 
 export interface Command {
   readonly words: readonly string[];
@@ -46,6 +50,7 @@ async function newKey(file: string): Promise<Command[]> {
 }
 
 async function poolStep({ folders, keyFile }: Context, { name, existing, disk = [], code, encrypt }: Answers): Promise<Step> {
+  if (keyFile !== undefined && existing === undefined && !encrypt) refuse('EINVAL', '--key-file needs --encrypt');
   const key = encrypt && resolve(keyFile ?? join(folders.config, `${name}.key`));
   const encryption = key === undefined ? [] : ['--encrypt', '--key-file', key, '--remember-key-file'];
   const commands = [
@@ -95,6 +100,9 @@ function snapshotStep({ name, snapshots }: Answers): Step {
 async function alertStep(context: Context, answers: Answers): Promise<Step> {
   const { name, mail, smtp, smtpPasswordFile, smtpSecurity, mailFrom, webhook, webhookFile } = answers;
   const url = webhookFile === undefined ? webhook : await readPassword(context, webhookFile, '--webhook-file', 'once');
+  // The earlier receiver is removed first, so this must not fail later.
+  if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile)))
+    refuse('ENOENT', `${smtpPasswordFile} does not exist`, 'Nothing was changed.');
   // The receiver of a failed run may have the wrong password.
   const earlier = (await readReceivers(context.folders, name)).filter(({ target }) => target === mail || target === url);
   const server = [
@@ -113,36 +121,59 @@ async function alertStep(context: Context, answers: Answers): Promise<Step> {
   return { title: 'Send alerts, and test them', commands: added.length === 0 ? [] : commands };
 }
 
-async function backupStep({ folders }: Context, { name, backup, backupKeyFile }: Answers, present: readonly string[]): Promise<Step> {
-  const title = 'Back up every day';
-  if (backup === undefined) return { title, commands: [] };
-  const address = normaliseDestination(backup);
+/** A new key would open nothing at an address that has a backup, and would pass for its key. */
+async function keyForBackup(address: string, file: string): Promise<Command[]> {
+  const commands = await newKey(file);
+  if (commands.length === 0) return [];
+  const { findRepository } = await import('../../../backup/repository/open-repository.js');
+  const options = { address, clock: systemClock, random: systemRandom, signal: AbortSignal.timeout(PROBE_MS) };
+  if ((await findRepository(options).catch(ignoreFailure))?.header !== undefined)
+    refuse('ENOKEY', `${address} holds a backup already, and ${file} does not exist`, 'Give its key with --backup-key-file.');
+  return commands;
+}
+
+/** It never changes a backup, because another retention would delete its points. */
+async function backupStep({ folders }: Context, { name, backup, backupKeyFile }: Answers, present: Present['backups']): Promise<Step> {
+  const [title, address] = ['Back up every day', backup === undefined ? undefined : normaliseDestination(backup)];
+  if (address === undefined || present.some(({ target }) => target === address)) return { title, commands: [] };
+  if (isSshAddress(address)) refuseKey(backupKeyFile);
   const key = isSshAddress(address) ? undefined : resolve(backupKeyFile ?? join(folders.config, `${name}.backup-key`));
-  const how = [
+  let own = BACKUP_NAME;
+  for (let number = 2; present.some((each) => each.name === own); number++) own = `${BACKUP_NAME}-${number}`;
+  const add = ostraka(
+    'backup',
+    'add',
+    name,
+    own,
+    '--to',
+    address,
     '--every',
     '1d',
     '--keep',
     BACKUP_KEEP,
     ...option('--backup-key-file', key),
-    ...(present.includes(BACKUP_NAME) ? ['--replace'] : []),
-  ];
-  return {
-    title,
-    commands: [...(key === undefined ? [] : await newKey(key)), ostraka('backup', 'add', name, BACKUP_NAME, '--to', address, ...how)],
-  };
+  );
+  return { title, commands: [...(key === undefined ? [] : await keyForBackup(address, key)), add] };
 }
 
-function consoleStep({ output }: Context, { name, console: listen, consolePasswordFile: file, yes }: Answers): Step {
+function consoleStep({ output }: Context, { name, existing, console: listen, consolePasswordFile: file, yes }: Answers): Step {
+  // The command replaces all options, so it repeats those that the console has.
+  const { tls, domains = [], trustedProxies = [] } = existing?.console ?? {};
+  const kept = [
+    ...(tls === undefined ? [] : ['--cert', tls.cert, '--key', tls.key]),
+    ...domains.flatMap((domain) => ['--domain', domain]),
+    ...trustedProxies.flatMap((proxy) => ['--trusted-proxy', proxy]),
+  ];
   const asks = listen !== undefined && output.interactive && yes === undefined;
   const commands = [
-    ...(listen === undefined ? [] : [ostraka('console', 'enable', name, '--listen', listen)]),
+    ...(listen === undefined ? [] : [ostraka('console', 'enable', name, '--listen', listen, ...kept)]),
     ...(asks || file !== undefined ? [ostraka('console', 'password', name, ...option('--password-file', file))] : []),
   ];
   return { title: 'Serve the console', commands };
 }
 
-/** @param backups the names of those that the pool has */
-export async function planOf(context: Context, answers: Answers, backups: readonly string[]): Promise<Step[]> {
+/** @param backups those that the pool has */
+export async function planOf(context: Context, answers: Answers, backups: Present['backups']): Promise<Step[]> {
   const { name, scrub } = answers;
   const steps = [
     await poolStep(context, answers),

@@ -130,7 +130,7 @@ export interface Present {
   readonly snapshots: boolean;
   readonly scrub: boolean;
   readonly alerts: boolean;
-  readonly backups: readonly string[];
+  readonly backups: readonly { readonly name: string; readonly target: string }[];
 }
 
 /** @param inspect is called for a pool that exists. @throws OperatingError for an option that is not valid */

@@ -28,7 +28,7 @@ async function inspect(session: Session, { name }: PoolDefinition): Promise<Pres
       snapshots: activePeriods((await client.request({ verb: 'snapshot-schedule' })).schedule).length > 0,
       scrub: (await client.request({ verb: 'settings', settings: {} })).settings?.scrubIntervalMs !== undefined,
       alerts,
-      backups: (await client.request({ verb: 'backup-list' })).backups.map((backup) => backup.name),
+      backups: (await client.request({ verb: 'backup-list' })).backups,
     }),
     { quiet: true, showsProgress: false },
   );
@@ -69,7 +69,7 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
   examples: ['', 'nas --disk /mnt/{a,b,c} --mail root --backup /mnt/usb/nas --yes'],
 }).action(async (session, given) => {
   const { output } = session;
-  let backups: readonly string[] = [];
+  let backups: Present['backups'] = [];
   const answers = await answersOf(session, given, async (pool) => {
     const present = await inspect(session, pool);
     ({ backups } = present);
