@@ -4,7 +4,7 @@ import type { Requester } from '../../admin/operations.js';
 import { foldersOfPool } from '../../config/state-on-disks.js';
 import type { Context } from './context.js';
 import type { Takes, Given, Parameter } from './parameters.js';
-import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient, spanOf } from './partitions.js';
+import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient, spanOf, takesAll } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
 
@@ -98,7 +98,7 @@ function declaring(worksRemotely: boolean) {
         const parameters = addParameters(added, takes, worksRemotely);
         return added.action(async () => {
           const [session, given, asked] = await begin(context, added, parameters, worksRemotely);
-          const { title, pool } = session;
+          const [{ pool }, title] = [session, given.discardUnknown === true ? `${session.title} --discard-unknown` : session.title];
           const [span, { pools, partitions }] = [spanOf(title), await reachOf(session, title, pool, asked)];
           const runFor = (own: Session, more = {}): Promise<unknown> => run(own, { ...given, ...more } as Given<T>);
           const whole = (): Promise<unknown> => {
@@ -124,7 +124,7 @@ function addParameters(to: Command, takes: Takes, worksRemotely: boolean): Added
   const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
     if (!parameters.some(({ name }) => name === flags.split(' ')[0])) to.addOption(new Option(flags, about).hideHelp(hides));
   };
-  if (parameters.some(({ key }) => key === 'pool')) {
+  if (parameters.some(({ key }) => key === 'pool') && takesAll(titleOf(to))) {
     const isShown = ![undefined, 'single'].includes(spanOf(titleOf(to)));
     const hasOwn = parameters.some(({ name }) => name === '--all');
     addUnlessOwn('--all', 'in a cluster: all partitions', !isShown);

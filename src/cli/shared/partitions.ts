@@ -14,7 +14,7 @@ import { askDaemon } from './with-pool.js';
 /** The commands whose operations have the route `each` or `definition`, by what they do for a whole cluster. All others need nothing. */
 const SPANS = {
   /** The command runs for one partition after another. */
-  each: /^(scrub|heal|rebalance|dedup|check|sync|tasks|class (list|convert)|index (backup|place)|(lost|quota) list|backup (run|list|check))$/,
+  each: /^(recover --discard-unknown|scrub|heal|rebalance|dedup|check|sync|tasks|class (list|convert)|index (backup|place)|(lost|quota) list|backup (run|list|check))$/,
   /** It does so too, but the path or the snapshot need not exist in all of them. */
   found: /^(lock|where|class (set|show)|snapshot (diff|restore|rollback)|lost (put-back|give-up))$/,
   /** The first partition that has the path or the backup is enough. */
@@ -29,6 +29,9 @@ const SPANS = {
 export type Span = keyof typeof SPANS;
 
 export const spanOf = (title: string): Span | undefined => (Object.keys(SPANS) as Span[]).find((span) => SPANS[span].test(title));
+
+/** These write to the one partition that they name, so `--all` would be untrue. */
+export const takesAll = (title: string): boolean => !/^(mount|receive|backup (restore|promote|serve))$/.test(title);
 
 /** These act on the entire cluster, so the name of a partition must not reach them as that of the cluster. */
 const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;

@@ -102,7 +102,9 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     t.match(await second.json('recover', CLUSTER, ...given), { partitions: [partition, partition] });
     await start(second);
     t.ok(await readsAll(second));
-    t.match(await second.json('check', CLUSTER, '--data'), { total: 0, health: 'good' });
+    t.match(await second.json('check', CLUSTER, '--data'), { total: 0, health: 'degraded', problems: [{ code: 'undecided' }] });
     await second.ostraka(['stop', CLUSTER]);
+    const accepted = await second.json('recover', CLUSTER, '--discard-unknown', '--all', '--yes', ...key);
+    t.match(accepted, { partitions: [{ discarded: true }, { discarded: true }] });
   });
 });
