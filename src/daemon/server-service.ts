@@ -54,7 +54,7 @@ class Server implements ServerControl {
     const { folders, definition, pool, operator } = this.parts;
     const warnings: string[] = [];
     const warn = (what: string) => (thrown: unknown) => void warnings.push(`${what}: ${asOperatingError(thrown).message}`);
-    await setRoot(pool.index, pool.namespace.objects.accounts, operator, user, password);
+    warnings.push(...(await setRoot(pool.index, pool.namespace.objects.accounts, operator, user, password)));
     await this.#setDefaults().catch(warn('the scrub schedule was not stored'));
     const own = await readDefinition(folders, definition.name);
     const isNew = own.server !== undefined && own.server.restored !== true;

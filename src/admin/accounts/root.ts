@@ -19,14 +19,14 @@ function isCurrent(accounts: AccountView, id: string, secret: string): boolean {
   return isUsable && user?.disabled === false && user.policies.includes('admin');
 }
 
-/** It writes nothing if the credentials are in force, so a pool that is full or read-only can be served. @throws OperatingError */
+/** It writes nothing if the credentials are in force, so a pool that is full or read-only can be served. Returns warnings. @throws OperatingError */
 export async function setRoot(
   index: IndexStore,
   accounts: Accounts,
   operator: OperatorAccount,
   name: string,
   password: string,
-): Promise<void> {
+): Promise<string[]> {
   checkOperator(name, password);
   const previous = await operator.name();
   const owner = accounts.accessKey(name)?.user ?? ROOT_USER;
@@ -37,6 +37,12 @@ export async function setRoot(
   try {
     const known = (await jsonSetting(index, rootKeysKey(), v.array(text))) ?? [];
     const all = [...new Set([name, previous ?? name, ...known])].slice(0, ROOT_KEYS_MAX);
+    // A restore of the accounts may have brought the root key of another server, which nothing marks as such.
+    const strangers =
+      known.length > 0 || previous !== undefined
+        ? []
+        : accounts.accessKeys().filter(({ id, user, disabled }) => user === ROOT_USER && id !== name && !disabled);
+    if (strangers.length > 0) await accounts.edit((edit) => strangers.forEach(({ id }) => edit.changeKey(id, { disabled: true })));
     // The row comes first, so that no key exists without it.
     if (!known.includes(name)) await index.transact((tx) => tx.put(rootKeysKey(), encodeSetting(JSON.stringify(all))));
     if (!isCurrent(accounts, name, password) || all.some((id) => id !== name && accounts.accessKey(id)?.user === ROOT_USER))
@@ -46,6 +52,9 @@ export async function setRoot(
         edit.addKey({ id: name, secret: password, user: ROOT_USER });
       });
     if (!(await operator.accepts(name, password))) await operator.set({ name, password });
+    return strangers.map(
+      ({ id }) => `the earlier key "${id}" of the user "${ROOT_USER}" is disabled. If it is needed, run "ostraka key enable".`,
+    );
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     const hint = previous === undefined ? undefined : 'Start with the previous credentials until the pool accepts changes again.';

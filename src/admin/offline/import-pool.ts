@@ -24,6 +24,8 @@ export interface ImportOptions {
   readonly verifyKey?: (definition: PoolDefinition, superblocks: readonly Superblock[]) => Promise<void>;
   /** The key file that the definition of an encrypted pool is to name. */
   readonly keyFile?: string | undefined;
+  /** It accepts any number of missing disks. */
+  readonly force?: boolean | undefined;
   /** The state directory of `ostraka server`. By default, a pool that has one on a disk keeps it. */
   readonly stateFolder?: string | undefined;
 }
@@ -60,7 +62,7 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
       hint: 'Add this machine with "ostraka cluster join". If the cluster has lost its etcd, see "ostraka recover --help".',
     });
   const encrypted = superblocks.some(isEncrypted);
-  checkEnough(membership, missing);
+  if (options.force !== true) checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);
   const name = chosen ?? membership.poolName;
   const stateFolder = options.stateFolder ?? (await newestState([...pool.found.values()]));
@@ -130,7 +132,7 @@ function checkEnough(membership: Membership, missing: readonly Member[]): void {
     'EIO',
     `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${plural(absent.length, 'of its disks was', 'of its disks were')} not given`,
     {
-      hint: `At most ${membership.m} may be missing. Also give the disks that were last seen at ${absent.map(({ directory }) => directory).join(', ')}.`,
+      hint: `At most ${membership.m} may be missing. Also give the disks that were last seen at ${absent.map(({ directory }) => directory).join(', ')}. If they are lost for good, "ostraka import --force" lets you save what remains.`,
     },
   );
 }

@@ -88,9 +88,11 @@ export function secondPlace(disk: Disk): SharePlace {
   return { ...fileOn(disk, SECOND_FILE), name: join(disk.directory, SECOND_FILE), position: MACHINE_POSITION };
 }
 
-export async function removeShares(disk: Disk): Promise<void> {
-  for (const name of await disk.list('')) if ([SHARE_FILE, SECOND_FILE].includes(name.replace(/\.new$/, ''))) await disk.unlink(name);
-  await disk.syncDirectory('');
+export async function removeShares(disk: Disk, which: 'all' | 'second' = 'all'): Promise<void> {
+  const files = which === 'all' ? [SHARE_FILE, SECOND_FILE] : [SECOND_FILE];
+  const found = (await disk.list('')).filter((name) => files.includes(name.replace(/\.new$/, '')));
+  for (const name of found) await disk.unlink(name);
+  if (which === 'all' || found.length > 0) await disk.syncDirectory('');
 }
 
 export const dropShareCache = async (disk: Disk): Promise<void> => {

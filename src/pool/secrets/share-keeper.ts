@@ -91,6 +91,10 @@ export class ShareKeeper {
   /** Writes the shares that are missing. It logs a failure, and does not throw. */
   async spread(where: 'everywhere' | 'machine' = 'everywhere'): Promise<void> {
     await this.#spread(where === 'machine' ? this.#machine : this.#writable());
+    if (where === 'machine' || this.machine?.isTemporary !== true || this.isWholeOnEachDisk) return;
+    // The pool has outgrown a code with one data shard, so no disk may keep two shares.
+    for (const { disk } of this.diskSet.members().filter(takesWrites))
+      if (disk !== undefined) await this.#writing.enqueue(() => removeShares(disk, 'second')).catch(ignoreFailure);
   }
 
   /**

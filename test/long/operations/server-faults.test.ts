@@ -1,11 +1,12 @@
 /** Takes `ostraka server` through a full pool, the failure of the disk with its state, the loss of a majority, and early signals. */
 import { DeleteObjectCommand } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
-import { mkdir, readFile, rename } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { signIn, ROOT, TestServer } from '../../e2e/starting/rig.js';
+import { startWebhook } from '../../monitoring/alerts/rig.js';
 import { lacking } from '../../support/place.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -57,6 +58,7 @@ t.test('one of two directories is served read-only, and recovered as the guide s
   const server = await TestServer.create(t, { disks: 2 });
   const [lost = '', kept = ''] = server.place.disks;
   await server.start([lost, kept, '--bucket', 'data']);
+  await server.json('alert', 'add', 'main', '--webhook', (await startWebhook(t)).url);
   await server.put('kept', 'x'.repeat(100_000));
   await server.ostraka(['scrub', 'main', '--watch']);
   t.match(await server.json('status', 'main'), { disks: { length: 2 }, voters: { length: 2 } }, 'no disk gets a second vote');
@@ -75,12 +77,35 @@ t.test('one of two directories is served read-only, and recovered as the guide s
     t.match(await server.ostraka(words), { code: 0 });
   await server.start(undefined, { OSTRAKA_ROOT_USER: 'boss', container: 'oci' });
   await t.rejects(server.get('kept'), { name: 'InvalidAccessKeyId' }, 'the recovery has not kept the old root key');
+  t.match((await server.ostraka(['alert', 'list', 'main'])).stdout, /127\.0\.0\.1/, 'the receiver has outlasted the import');
   t.match(await server.ostraka(['disk', 'replace', 'main', lost, lost]), { stderr: /no volume/ });
   await server.stop();
   await server.start();
   t.match(await server.ostraka(['disk', 'replace', 'main', lost, lost, '--watch']), { code: 0 });
   await server.put('new', 'x');
   t.equal((await server.get('kept'))?.length, 100_000);
+});
+
+t.test('a pool that grows from one directory', async (t) => {
+  const server = await TestServer.create(t, { disks: 3 });
+  const [first = '', ...added] = server.place.disks;
+  await server.ostraka(['init', 'main', '--disk', first]);
+  const old = await server.json<{ access_key: string; secret_key: string }>('key', 'create', 'main', 'root', '--admin');
+  await server.start([first, '--bucket', 'data']);
+  await server.put('kept', 'x');
+  await t.rejects(server.get('kept', { accessKeyId: old.access_key, secretAccessKey: old.secret_key }), 'an earlier root key is disabled');
+  t.ok((await readdir(first)).includes('ostraka.share2'), 'the disk opens the secrets without the machine');
+  for (const disk of added) await server.json('disk', 'add', 'main', disk);
+  await server.replaceMachine();
+  t.match(await server.ostraka(['import', '--disk', first]), { stderr: /--force/ });
+  t.match(await server.ostraka(['import', '--disk', first, '--force']), { code: 0 });
+  await server.replaceMachine();
+  await server.start();
+  await server.ostraka(['class', 'define', 'main', 'STANDARD', '--code', '2+1', '--watch']);
+  await server.replaceMachine();
+  await server.start();
+  t.equal(await server.get('kept'), 'x');
+  await until('no disk has two shares', async () => !(await readdir(first)).includes('ostraka.share2'));
 });
 
 t.test('a signal during the start stops the server, and the next start works', async (t) => {

@@ -89,12 +89,13 @@ export const register = command('import', 'register an existing pool on this mac
     '--disk <DIR...>': { about: "the pool's disks, stores and witnesses", required: true },
     '--name <NAME>': "the pool's name on this machine (default: the name stored on its disks)",
     '--remember-key-file': REMEMBER_HELP,
+    '--force': 'import the pool even if more disks are missing than its code tolerates',
   },
   examples: ['--disk /mnt/a /mnt/b /mnt/c'],
-}).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile }) => {
+}).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile, force }) => {
   const keyFile = rememberKeyFile && (await pathToRemember(context.keyFile));
   const { definition, missing } = await importPool({
-    ...{ folders, directories, name: wanted, keyFile },
+    ...{ folders, directories, name: wanted, keyFile, force },
     verifyKey: async (pool, superblocks) => {
       if (pool.encryption !== undefined) await unlockSlots(context, pool, slotListsOf(superblocks));
       else if (context.keyFile !== undefined) throw notEncrypted(pool);

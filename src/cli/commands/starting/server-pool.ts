@@ -11,7 +11,14 @@ import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatCode, type Code } from '../../../base/values/code.js';
-import { dataPlaces, definedPools, findDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import {
+  changeDefinition,
+  dataPlaces,
+  definedPools,
+  findDefinition,
+  readDefinition,
+  type PoolDefinition,
+} from '../../../config/pool-definition.js';
 import { newestState } from '../../../config/state-on-disks.js';
 import { withDirectory } from '../../../disk/identity/disk-opener.js';
 import { findPools, type FoundPool } from '../../../disk/identity/find-pools.js';
@@ -121,7 +128,10 @@ async function adopt({ folders, output }: Context, wanted: WantedPool, { members
   const { definition } = await importPool({ folders, directories, name: wanted.name ?? same?.name, stateFolder });
   if (wanted.code !== undefined && formatCode(wanted.code) !== definition.code)
     output.warning(`the pool keeps its code ${definition.code}. "ostraka class" changes it.`);
-  return definition;
+  if (definition.server !== undefined || definition.s3 !== undefined || definition.lastMountpoint !== null) return definition;
+  // `init` or `import` has only just defined the pool. Its state directory stays, because it may hold a witness.
+  await changeDefinition(folders, definition.name, (now) => ({ ...now, server: { stateFolder: folders.state } }));
+  return readDefinition(folders, definition.name);
 }
 
 /** @throws OperatingError */
@@ -146,7 +156,12 @@ export async function serverPool(context: Context, wanted: WantedPool): Promise<
   const definition = await adopt(context, wanted, pool);
   for (const { directory, error } of failures) {
     const isExtra = isErrno(error, 'ENOENT') && !definition.members.some((member) => member.directory === directory);
-    const remedy = `To use it, run "ostraka disk ${pool.missing.length > 0 ? 'replace' : 'add'}", or use the console.`;
+    const isWitness =
+      wanted.witness?.includes(directory) === true ||
+      definition.members.some((each) => each.directory === directory && each.role === 'witness');
+    const remedy = isWitness
+      ? 'Only a new pool takes a witness. A further disk, from "ostraka disk add", votes too.'
+      : `To use it, run "ostraka disk ${pool.missing.length > 0 ? 'replace' : 'add'}", or use the console.`;
     if (isExtra) context.output.warning(`${directory} is not a disk of the pool. ${remedy}`);
     else if (!isErrno(error, 'ENOENT')) context.output.warning(`${directory} is not used: ${error.message}`);
   }
