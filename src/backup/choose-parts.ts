@@ -2,7 +2,7 @@
  * Chooses the points from which a cluster is restored, and decides which keys each supplies. The partitions take their points at different
  * moments, so a key that moved meanwhile can be in two of them, or in none. The newest point that owned a key supplies it.
  */
-import { ALL_KEYS, type KeySpan } from '../base/data/bucket-layout.js';
+import { ALL_KEYS, type KeySpan, otherSpans } from '../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../base/errors.js';
 import { formatMoment } from '../base/values/moment.js';
 import { PARTITIONS_MAX } from '../cluster/registry/records.js';
@@ -10,7 +10,7 @@ import { type Carried, parseDefinitions } from './carried-definitions.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
 import type { Destination } from './destination.js';
 import type { PointReport } from './results.js';
-import { commonSpans, otherSpans, type PartRecord, spanText } from './part-record.js';
+import { commonSpans, type PartRecord, spanText } from './part-record.js';
 
 /** Connects to the backup of a partition. A connection serves one download. */
 export type OpenPart = (partition: number) => Promise<Destination>;

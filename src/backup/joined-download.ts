@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../base/assert.js';
-import { overlaps } from '../base/data/bucket-layout.js';
+import { otherSpans, overlaps } from '../base/data/bucket-layout.js';
 import { isUuid } from '../base/data/ids.js';
 import { asOperatingError, isErrno, refuse } from '../base/errors.js';
 import { checksum } from '../base/native/checksums.js';
@@ -18,7 +18,6 @@ import type { Download } from './destination.js';
 import { shown } from './site.js';
 import { type OpenPart, type Parts, type Share, type Source, withPart } from './choose-parts.js';
 import { descend, JoinedTree, keyIn, keysBelow, type Piece, type PieceBucket, supplies } from './joined-tree.js';
-import { otherSpans } from './part-record.js';
 
 /** Paths in this file have one character for each byte. */
 type Path = readonly string[];

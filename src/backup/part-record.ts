@@ -1,6 +1,6 @@
 /** What a point of one partition records about its cluster, so that a restore can put the partitions' points together. */
 import * as v from 'valibot';
-import { ALL_KEYS, intersection, isSplit, KEYS_END, type KeySpan } from '../base/data/bucket-layout.js';
+import { ALL_KEYS, intersection, isSplit, KEYS_END, type KeySpan, otherSpans } from '../base/data/bucket-layout.js';
 import { count, type Infer, text, texts } from '../base/data/schemas.js';
 import { tableRows } from '../index/schema/table-rows.js';
 import { ROOT_INO } from '../index/schema/inode-row.js';
@@ -27,13 +27,6 @@ export type PartRecord = Infer<typeof partRecordSchema>;
 
 export function commonSpans(a: readonly KeySpan[], b: readonly KeySpan[]): KeySpan[] {
   return a.flatMap((one) => b.map((other) => intersection(one, other))).filter(({ start, end }) => start < end);
-}
-
-/** Returns the keys that lie in none of the spans. These must not overlap. */
-export function otherSpans(spans: readonly KeySpan[]): KeySpan[] {
-  const sorted = spans.toSorted((a, b) => (a.start < b.start ? -1 : 1));
-  const gaps = [...sorted, { start: KEYS_END }].map(({ start }, at) => ({ start: sorted[at - 1]?.end ?? '', end: start }));
-  return gaps.filter(({ start, end }) => start < end);
 }
 
 export function spanText({ start, end }: KeySpan): string {

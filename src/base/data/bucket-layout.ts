@@ -52,12 +52,15 @@ export const ownerOf = (layout: Layout, key: string): number => (key === '' ? la
 
 export const rangesOf = ({ ranges }: Layout, partition: number): OwnedSpan[] => ranges.filter((range) => range.partition === partition);
 
-/** Returns the spans between the ranges of a partition. */
-export function gapsOf(layout: Layout, partition: number): KeySpan[] {
-  const own = rangesOf(layout, partition);
-  const gaps = [...own, { start: KEYS_END }].map(({ start }, at) => ({ start: own[at - 1]?.end ?? '', end: start }));
+/** Returns the keys that lie in none of the spans. These must not overlap. */
+export function otherSpans(spans: readonly KeySpan[]): KeySpan[] {
+  const sorted = spans.toSorted((a, b) => (a.start < b.start ? -1 : 1));
+  const gaps = [...sorted, { start: KEYS_END }].map(({ start }, at) => ({ start: sorted[at - 1]?.end ?? '', end: start }));
   return gaps.filter(({ start, end }) => start < end);
 }
+
+/** Returns the spans between the ranges of a partition. */
+export const gapsOf = (layout: Layout, partition: number): KeySpan[] => otherSpans(rangesOf(layout, partition));
 
 /** Returns the partitions that need the bucket, the primary first. */
 export function membersOf({ primary, ranges, move }: Layout): number[] {

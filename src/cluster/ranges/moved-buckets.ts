@@ -3,8 +3,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { isSplit, rangeOf } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
-import { ACL_ENTRY, type Bucket, type Metadata, ObjectError } from '../../namespace/api/object-store.js';
+import { ACL_ENTRY, type Bucket, type Metadata } from '../../namespace/api/object-store.js';
 import type { MovedBuckets, SavedObject } from '../../namespace/api/snapshots.js';
+import { isKeyAway } from '../../namespace/transactions/split-buckets.js';
 import { toBytes } from '../../objects/keys.js';
 import { draftOf, sendDraft } from '../../partitioning/ranges/moved-drafts.js';
 import { BACKOFF, KEY_WAIT_MS } from './limits.js';
@@ -63,8 +64,7 @@ export function movedBuckets(
         try {
           return await write(rangeOf((await layouts.read(bucket.name)).layout, toBytes(key)).partition, bucket, key, object);
         } catch (thrown) {
-          const isMoving = thrown instanceof ObjectError && ['KeyMoved', 'KeyMoving'].includes(thrown.reason);
-          if (!(isMoving || isErrno(thrown, 'EAGAIN')) || clock.monotonicMs() > endMs) throw thrown;
+          if (!(isKeyAway(thrown) || isErrno(thrown, 'EAGAIN')) || clock.monotonicMs() > endMs) throw thrown;
           await clock.sleep(backoffMs(BACKOFF, failures));
         }
     },
