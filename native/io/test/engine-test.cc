@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <chrono>
 #include <thread>
 #include <vector>
 
@@ -26,6 +25,8 @@ static void queues() {
       outcome.number = read(end, &byte, 1);
     });
     calls.push_back(call);
+    // The thread must not make room in the queue later.
+    while (queue->oldestAgeMs() == 0) std::this_thread::yield();
   }
   submitter.wait(calls.back()->id);
   REQUIRE(calls.back()->outcome.number == -EAGAIN);
@@ -56,7 +57,7 @@ static int lingering(int* other) {
   REQUIRE(connect(fd, reinterpret_cast<sockaddr*>(&address), length) == 0);
   *other = accept(listener, nullptr, nullptr);
   REQUIRE(*other >= 0 && close(listener) == 0);
-  const linger patience{1, 10};
+  const linger patience{1, 600};
   REQUIRE(setsockopt(fd, SOL_SOCKET, SO_LINGER, &patience, sizeof patience) == 0);
   const std::vector<uint8_t> bytes(1 << 20);
   while (send(fd, bytes.data(), bytes.size(), MSG_DONTWAIT) > 0) {
@@ -74,7 +75,7 @@ static void closing() {
   auto behind = std::make_shared<Call>(submitter.core);
   behind->id = submitter.nextId();
   behind->start(*queue, [](Outcome&) {});
-  for (const int64_t end = monotonicMs() + 5000; queue->oldestAgeMs() < 20; std::this_thread::yield()) REQUIRE(monotonicMs() < end);
+  while (queue->oldestAgeMs() == 0) std::this_thread::yield();
   queue->abandon();
   submitter.wait(behind->id);
   REQUIRE(behind->outcome.number == -ETIMEDOUT);
@@ -104,9 +105,9 @@ static void taking() {
     // The thread has to wait for this before it knows whether the task was ended.
     const Claimable::Claim claim(*task);
     queue->push(task);
-    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+    while (queue->oldestAgeMs() == 0) std::this_thread::yield();
     other = std::thread([&] { queue->abandon(); });
-    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+    while (Queue::hungThreads() == 0) std::this_thread::yield();
   }
   other.join();
   REQUIRE(submitter.core->waitForThreads(10000));

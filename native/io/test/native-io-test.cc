@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
@@ -293,6 +294,7 @@ static void hanging() {
   int pipes[2];
   REQUIRE(pipe(pipes) == 0);
   uint64_t left;
+  std::atomic<bool> hasBegun{false};
   {
     Pool pool(submitter, 3, "hang");
     const std::shared_ptr<Queue> queue = pool.disks[0]->transfers;
@@ -301,8 +303,9 @@ static void hanging() {
     data.fill();
     auto hung = std::make_shared<Call>(submitter.core);
     left = hung->id = submitter.nextId();
-    hung->start(*queue, [end = pipes[0], file = pool.files[0]](Outcome& outcome) {
+    hung->start(*queue, [end = pipes[0], file = pool.files[0], &hasBegun](Outcome& outcome) {
       char byte;
+      hasBegun = true;
       outcome.number = read(end, &byte, 1);
       outcome.text.assign(1000, 'x');
       REQUIRE(file->fd >= 0);
@@ -310,7 +313,7 @@ static void hanging() {
     auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(3), 0), data.bytes.get(), data.count);
     store->id = submitter.nextId();
     store->start();
-    while (queue->oldestAgeMs() < 20) std::this_thread::yield();
+    while (!hasBegun) std::this_thread::yield();
     queue->abandon();
     pool.disks[0]->syncs->abandon();
     submitter.wait(hung->id);

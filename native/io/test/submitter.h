@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <thread>
 
 #include "disk/calls.h"
 
@@ -76,6 +77,8 @@ class Submitter {
     job->id = nextId();
     job->start(queue, [work](Outcome& outcome) { outcome.number = work(); });
     wait(job->id);
+    // The thread delivers the job before it counts as idle.
+    while (queue.oldestAgeMs() > 0) std::this_thread::yield();
     return job->outcome.number;
   }
 

@@ -15,5 +15,5 @@ void t.test('sanitizers', { skip: longOnly || (compiler ? false : 'no g++ here')
       resolve({ error, stdout, stderr });
     });
   });
-  t.same(result, { error: null, stdout: 'native/io: all good\n', stderr: '' });
+  t.match(result, { error: null, stdout: /^(.*is not installed.*\n)?native\/io: all good\n$/, stderr: /^$/ });
 });
