@@ -79,11 +79,19 @@ export const CONSOLE_CASES: Readonly<Record<string, Cases>> = {
       },
     },
   },
+  'GET /api/files/archive': { '': request('GET /api/files/archive', [], () => ({ path: 'folder' })) },
+  'GET /api/files/archive-check': { '': request('GET /api/files/archive-check', [], () => ({ path: 'folder' })) },
   [BEGIN]: { new: uploading('a/new', UPLOAD, 0, NEW_FILE), 'over a file': uploading('file', UPLOAD, 0, ['space'], OLD_VERSION) },
   [WRITE]: { '': uploading('new', UPLOAD, 1, NEW_FILE) },
   [FINISH]: { '': uploading('new', UPLOAD, 2, NEW_FILE) },
   [CANCEL]: { '': uploading('new', [BEGIN, WRITE, CANCEL], 2, []) },
   'POST /api/files/directory': { '': request('POST /api/files/directory', ['inodes', 'space'], () => ({ path: 'a/new' })) },
+  'POST /api/files/rename': {
+    '': request('POST /api/files/rename', ['saved'], ({ bucket, file }) => ({ path: 'file', ino: file, to: `${bucket.name}/new` }), [
+      ...OLD_VERSION,
+      'space',
+    ]),
+  },
   'DELETE /api/files/entry': {
     file: request('DELETE /api/files/entry', ['saved'], ({ file }) => ({ path: 'file', ino: file })),
     tree: {
