@@ -2,9 +2,10 @@
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { about, flag, text, count, integer } from '../../base/data/schemas.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { scheduleReportSchema } from '../../monitoring/api/status-report.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
-import { timeName, PERIODS } from '../../pool/jobs/snapshot-schedule.js';
+import { timeName, PERIODS, scheduledAt } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Host } from '../api/host.js';
 import { operation, always, scoped } from '../api/operation.js';
@@ -67,6 +68,22 @@ export const snapshotOperations = [
     answer: taskPageSchema(listedSnapshotSchema, about('The number of snapshots.', count)),
     steps,
     run: (host, { sizes }, { connection }) => host.tasks.begin(connection, 'list', listTask(host, sizes)),
+  }),
+  operation({
+    name: 'snapshot-at',
+    summary: "Find what stands for another partition's snapshot",
+    route: 'each',
+    access: 'console',
+    changes: false,
+    request: { time: about('When that snapshot was taken.', count) },
+    answer: v.object({
+      scheduled: about("The schedule's snapshot of the same hour.", v.nullable(text)),
+      existed: about('False if this pool was created later.', flag),
+    }),
+    async run({ pool: { namespace } }, { time }) {
+      const { btime } = await namespace.getattr(ROOT_INO);
+      return { scheduled: scheduledAt([...namespace.snapshots.all()], time)?.name ?? null, existed: (btime?.seconds ?? 0) <= time };
+    },
   }),
   operation({
     name: 'snapshot-diff',

@@ -3,8 +3,8 @@ import { Argument, Option, type Command } from 'commander';
 import type { Requester } from '../../admin/operations.js';
 import { foldersOfPool } from '../../config/state-on-disks.js';
 import type { Context } from './context.js';
-import type { Takes, Given, Parameter } from './parameters.js';
-import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient, spanOf, takesAll } from './partitions.js';
+import type { Takes, Given, Parameter, Span } from './parameters.js';
+import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
 
@@ -16,6 +16,8 @@ export interface Session extends Context {
   readonly pool: string;
   /** In a cluster: which partitions a definition concerns, unless the daemon decides that. */
   readonly partitions?: 'all' | 'one' | undefined;
+  /** While a command runs for one partition after another: the pools of all of them. */
+  readonly siblings?: readonly string[];
   /** Such as "disk add". */
   readonly title: string;
   /** The verb as it was typed, which may be an alias. */
@@ -41,6 +43,7 @@ interface Help {
 interface Declaration<T extends Takes> extends Help {
   /** The arguments in their order, and the options. `--json`, `--key-file` and `--endpoint` are added. */
   readonly takes: T;
+  readonly span?: Span;
 }
 
 type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<unknown>;
@@ -90,16 +93,16 @@ function addParameter(to: Command, spelling: string, { about, collect, choices, 
 }
 
 function declaring(worksRemotely: boolean) {
-  return <const T extends Takes>(names: string, description: string, { takes, ...help }: Declaration<T>) => ({
+  return <const T extends Takes>(names: string, description: string, { takes, span: declared, ...help }: Declaration<T>) => ({
     action:
       (run: Action<T>): Declared =>
       (parent, context, hidden) => {
         const added = addCommand(parent, names, description, help, hidden);
-        const parameters = addParameters(added, takes, worksRemotely);
+        const parameters = addParameters(added, takes, declared, worksRemotely);
         return added.action(async () => {
-          const [session, given, asked] = await begin(context, added, parameters, worksRemotely);
-          const [{ pool }, title] = [session, given.discardUnknown === true ? `${session.title} --discard-unknown` : session.title];
-          const [span, { pools, partitions }] = [spanOf(title), await reachOf(session, title, pool, asked)];
+          const [session, given, asked] = await begin(context, added, parameters, declared, worksRemotely);
+          const span = parameters.find((each) => each.span !== undefined && given[each.key] !== undefined)?.span ?? declared;
+          const { pools, partitions } = await reachOf(session, session.title, span, session.pool, asked);
           const runFor = (own: Session, more = {}): Promise<unknown> => run(own, { ...given, ...more } as Given<T>);
           const whole = (): Promise<unknown> => {
             if (span === 'own' && (pools !== undefined || asked === 'all'))
@@ -107,7 +110,7 @@ function declaring(worksRemotely: boolean) {
             if (pools === undefined || span === undefined || span === 'defines' || span === 'single')
               return runFor(sessionOf({ ...session, partitions }));
             return runInPartitions(session, span, pools, (name, output) =>
-              runFor(sessionOf({ ...session, pool: name, output, partitions: 'one' }), { pool: name }),
+              runFor(sessionOf({ ...session, pool: name, output, partitions: 'one', siblings: pools }), { pool: name }),
             );
           };
           await whole().finally(() => context.output.endProgress());
@@ -116,7 +119,7 @@ function declaring(worksRemotely: boolean) {
   });
 }
 
-function addParameters(to: Command, takes: Takes, worksRemotely: boolean): Added[] {
+function addParameters(to: Command, takes: Takes, span: Span | undefined, worksRemotely: boolean): Added[] {
   const parameters = Object.entries(takes).map(([spelling, each]) => {
     const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
     return { ...parameter, name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'), key: addParameter(to, spelling, parameter) };
@@ -124,11 +127,11 @@ function addParameters(to: Command, takes: Takes, worksRemotely: boolean): Added
   const addUnlessOwn = (flags: string, about: string, hides: boolean): void => {
     if (!parameters.some(({ name }) => name === flags.split(' ')[0])) to.addOption(new Option(flags, about).hideHelp(hides));
   };
-  if (parameters.some(({ key }) => key === 'pool') && takesAll(titleOf(to))) {
-    const isShown = ![undefined, 'single'].includes(spanOf(titleOf(to)));
+  if (parameters.some(({ key }) => key === 'pool') && span !== 'named') {
+    const isShown = span !== undefined && span !== 'single';
     const hasOwn = parameters.some(({ name }) => name === '--all');
     addUnlessOwn('--all', 'in a cluster: all partitions', !isShown);
-    addUnlessOwn('--all-partitions', 'in a cluster: all partitions', !isShown || !hasOwn || spanOf(titleOf(to)) === 'own');
+    addUnlessOwn('--all-partitions', 'in a cluster: all partitions', !isShown || !hasOwn || span === 'own');
   }
   addUnlessOwn('--json', 'print JSON', false);
   addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(to)));
@@ -152,6 +155,7 @@ async function begin(
   context: Context,
   chosen: Command,
   parameters: readonly Added[],
+  span: Span | undefined,
   worksRemotely: boolean,
 ): Promise<[Session, Record<string, unknown>, Asked]> {
   const usage = (message: string): never => chosen.error(`error: ${message}`);
@@ -194,10 +198,8 @@ async function begin(
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const wantsAll =
-    options.allPartitions === true ||
-    (options.all === true && (spanOf(title) === 'own' || !parameters.some(({ name }) => name === '--all')));
-  // The scheduled scrub has a line for each partition.
-  const asked = wantsAll ? 'all' : typed === pool && options.ifLeader === undefined ? 'name' : 'one';
+    options.allPartitions === true || (options.all === true && (span === 'own' || !parameters.some(({ name }) => name === '--all')));
+  const asked = wantsAll ? 'all' : typed === pool ? 'name' : 'one';
   return [
     sessionOf({ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb: chosen.parent?.args[0] }),
     given,

@@ -7,6 +7,23 @@ import { parseEnd } from '../../base/values/moment.js';
 import { parseCount } from '../../base/values/number.js';
 import { nowSeconds } from './values.js';
 
+/** What a command does for a whole cluster. A command needs one if an operation of it has the route `each` or `definition`. */
+export type Span =
+  /** It runs for one partition after another. */
+  | 'each'
+  /** It does so too, but the path need not exist in all of them. */
+  | 'found'
+  /** The first partition that has the path or the backup is enough. */
+  | 'first'
+  /** It has an option `--all` of its own, which covers the cluster. */
+  | 'own'
+  /** The daemon passes the definition on. */
+  | 'defines'
+  /** Its result is a file, a stream or a point of one partition, so the name of a cluster is refused. */
+  | 'single'
+  /** It works on the one partition that it names, which for the name of a cluster is partition 0. */
+  | 'named';
+
 export interface Parameter {
   readonly about: string;
   /** Combines the values of an option that is repeated. */
@@ -21,6 +38,8 @@ export interface Parameter {
   readonly local?: true;
   /** The option takes the place of the path that follows `[POOL]`. The pool must then be given. */
   readonly replacesPath?: true;
+  /** With this option, the command has another span. */
+  readonly span?: Span;
 }
 
 /** Maps each spelling, such as `<USER>`, `[FILE]` or `--dry-run`, to its description or its details. */

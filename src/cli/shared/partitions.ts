@@ -9,29 +9,8 @@ import { findDefinition, isPoolName } from '../../config/pool-definition.js';
 import type { Context } from './context.js';
 import { exitCodeOf } from './exit-codes.js';
 import type { Output } from './output.js';
+import type { Span } from './parameters.js';
 import { askDaemon } from './with-pool.js';
-
-/** The commands whose operations have the route `each` or `definition`, by what they do for a whole cluster. All others need nothing. */
-const SPANS = {
-  /** The command runs for one partition after another. */
-  each: /^(recover --discard-unknown|scrub|heal|rebalance|dedup|check|sync|tasks|class (list|convert)|index (backup|place)|(lost|quota) list|backup (run|list|check))$/,
-  /** It does so too, but the path or the snapshot need not exist in all of them. */
-  found: /^(lock|where|class (set|show)|snapshot (diff|restore|rollback)|lost (put-back|give-up))$/,
-  /** The first partition that has the path or the backup is enough. */
-  first: /^(quota (set|show|clear)|backup sheet)$/,
-  /** The command has an option `--all` that covers the cluster. */
-  own: /^(status|events|audit|alert (add|list|remove|test)|snapshot (create|list|hold|delete|schedule))$/,
-  /** The daemon passes the definition on. */
-  defines: /^(settings|class (define|remove)|disk group|backup (add|remove|change-key))$/,
-  /** The result of the command is a file, a stream or a point of one partition. */
-  single: /^(send|iostat|index (export|import)|backup forget)$/,
-};
-export type Span = keyof typeof SPANS;
-
-export const spanOf = (title: string): Span | undefined => (Object.keys(SPANS) as Span[]).find((span) => SPANS[span].test(title));
-
-/** These write to the one partition that they name, so `--all` would be untrue. */
-export const takesAll = (title: string): boolean => !/^(mount|receive|backup (restore|promote|serve))$/.test(title);
 
 /** These act on the entire cluster, so the name of a partition must not reach them as that of the cluster. */
 const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;
@@ -75,9 +54,8 @@ export interface Reach {
 /** A command has the option for `all` partitions, the very `name` of its pool, or another spelling, which means `one` partition. */
 export type Asked = 'all' | 'name' | 'one';
 
-export async function reachOf(context: Context, title: string, pool: string, asked: Asked): Promise<Reach> {
-  const span = spanOf(title);
-  if (span === undefined || pool === '' || (span === 'own' && asked === 'all')) return {};
+export async function reachOf(context: Context, title: string, span: Span | undefined, pool: string, asked: Asked): Promise<Reach> {
+  if (span === undefined || span === 'named' || pool === '' || (span === 'own' && asked === 'all')) return {};
   const found = await clusterOf(context, pool);
   if (asked === 'all' && found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
   if (found === undefined) return {};

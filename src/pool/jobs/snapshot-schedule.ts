@@ -90,6 +90,13 @@ export function isDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSe
   return activePeriods(schedule).some((period) => last === undefined || periodNumbers[period](last) !== periodNumbers[period](nowSeconds));
 }
 
+/** Returns the scheduled snapshot of that hour. Every period begins with an hour, so the schedules of all partitions agree on it. */
+export function scheduledAt<T extends Scheduled>(snapshots: readonly T[], seconds: number): T | undefined {
+  const distance = ({ created }: T): number => Math.abs(created.seconds - seconds);
+  const isNear = (each: T): boolean => periodNumbers.hourly(each.created.seconds) === periodNumbers.hourly(seconds);
+  return snapshots.filter((each) => each.scheduled && isNear(each)).sort((a, b) => distance(a) - distance(b))[0];
+}
+
 /** Returns the scheduled snapshots that no period keeps and that are not held. @param snapshots in order of creation */
 export function expired<T extends Scheduled>(schedule: Schedule, snapshots: readonly T[], nowSeconds: number): T[] {
   if (activePeriods(schedule).length === 0) return [];

@@ -84,6 +84,24 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     await t.rejects(ostraka('backup', 'restore', `${CLUSTER}.2`, '--from', 'far', '--path', 'box', '--into', 'box'), /S3 would not show/);
   });
 
+  await t.test('a snapshot that a partition lacks does not pass for a whole one', async (t) => {
+    await ostraka('snapshot', 'create', `${CLUSTER}.0`, 'half');
+    const { code, stderr } = await node.ostraka(['snapshot', 'restore', CLUSTER, 'half', '/box'], true);
+    t.equal(code, 1);
+    t.match(stderr, /partition near\.1:[^]*no snapshot "half", so its files are left out/);
+  });
+
+  await t.test('scheduled snapshots go together, although their names differ', async (t) => {
+    const scheduled = async (pool: string): Promise<string | undefined> =>
+      (await node.json<{ name: string; scheduled: boolean }[]>('snapshot', 'list', pool)).find((each) => each.scheduled)?.name;
+    const [first, last] = [await scheduled(`${CLUSTER}.0`), await scheduled(`${CLUSTER}.2`)];
+    t.not(first, last);
+    await client.send(new s3.DeleteObjectsCommand({ Bucket: 'box', Delete: { Objects: [{ Key: 'a' }, { Key: 'z' }] } }));
+    // Partition 2 is newer than that snapshot.
+    await ostraka('snapshot', 'restore', CLUSTER, must(first, 'the schedule has run'), '/box');
+    for (const Key of ['a', 'z']) await t.resolves(client.send(new s3.HeadObjectCommand({ Bucket: 'box', Key })));
+  });
+
   await t.test('keys that moved between the points of two partitions come from an earlier one', async (t) => {
     await ostraka('bucket', 'move', CLUSTER, 'box', '--to', '2');
     for (const pool of [`${CLUSTER}.0`, `${CLUSTER}.1`]) await ostraka('backup', 'run', pool, 'far');

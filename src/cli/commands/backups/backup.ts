@@ -19,6 +19,7 @@ import { incompleteLines, outcomeOf, progressBar, reportIncomplete } from './tra
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
 
 const run = remoteCommand('run', 'run a backup now', {
+  span: 'each',
   takes: { ...BACKUP, '--force': "over ssh, replace the other directory's own files or changes; a snapshot there keeps them" },
   help: `
 A run takes a snapshot, and sends what has changed since the last run. If it is
@@ -51,6 +52,7 @@ is 10 if the copy lacks files, which the command names.`,
 });
 
 const check = remoteCommand('check', 'prove that a backup restores', {
+  span: 'each',
   takes: {
     ...BACKUP,
     '--latest': 'in a repository, check only the newest point',
@@ -88,6 +90,7 @@ restore. The status then shows that, and the next run sends the data again.`,
 });
 
 const forget = remoteCommand('forget', "remove points in time from a backup's repository", {
+  span: 'single',
   takes: {
     ...BACKUP,
     '[POINT]': 'a point as "ostraka backup list" names it',
@@ -113,6 +116,7 @@ The last copy and the last good copy always stay.`,
 });
 
 const remove = remoteCommand('remove', 'stop making a backup, and keep what its destination has', {
+  span: 'defines',
   takes: { ...BACKUP, '--keep-snapshots': "keep the backup's snapshot in this pool, as the base of later transfers" },
   examples: ['photos vault'],
 }).action(async ({ output, ask }, { backup: name, keepSnapshots = false }) => {
@@ -122,6 +126,7 @@ const remove = remoteCommand('remove', 'stop making a backup, and keep what its 
 });
 
 const promote = remoteCommand('promote', 'make a received copy writable', {
+  span: 'named',
   takes: { '<POOL>': 'the pool', '<DIR>': 'the mirror' },
   help: `
 The source's backups to this directory fail from then on. To send its changes

@@ -11,6 +11,7 @@ import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
 
 export const changeKey = remoteCommand('change-key', 'replace the key or passphrase of a backup', {
+  span: 'defines',
   takes: { '<POOL>': 'the pool', '<BACKUP>': 'the backup', '--new-key-file <FILE>': 'the new key or passphrase; - means standard input' },
   help: `
 The new key opens all points, and nothing is sent again. The old key is not

@@ -82,6 +82,7 @@ function pointsOf(session: Session, name: string): Promise<PointReport[]> {
 }
 
 export const list = remoteCommand('list', "list a pool's backups and mirrors, or the points in time of one backup", {
+  span: 'each',
   takes: {
     '[NAME]': 'the pool',
     '[BACKUP]': "list the points at this backup's destination",

@@ -14,6 +14,7 @@ function parseAt(text: string): number | undefined {
 }
 
 export const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
+  span: 'named',
   takes: {
     '<POOL>': 'the pool that gets the files',
     '--from <ADDRESS>': {

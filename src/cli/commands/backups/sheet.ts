@@ -10,6 +10,7 @@ export function printSheet({ output, pool }: Session, name: string, recovery: Re
 }
 
 export const sheet = remoteCommand('sheet', 'print the recovery sheet of a backup', {
+  span: 'first',
   takes: { '<POOL>': 'the pool', '<BACKUP>': 'the backup' },
   help: `
 The sheet has the address, the fingerprint of the key, and the commands that

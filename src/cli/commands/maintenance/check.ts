@@ -29,6 +29,7 @@ const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
 ]);
 
 export const check = remoteCommand('check', 'check the consistency of a pool, mounted or not (like fsck)', {
+  span: 'each',
   takes: {
     ...POOL,
     '--repair': { about: 'repair the faults; the pool must not be mounted', local: true },

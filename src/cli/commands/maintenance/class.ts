@@ -34,6 +34,7 @@ x-amz-storage-class. Existing data is converted while the pool stays in use.`,
   examples: ['define photos ARCHIVE --code 6+3 --compression zstd:9', 'set /srv/photos/2019 ARCHIVE'],
 }).of([
   remoteCommand('define', 'create a storage class, or change one', {
+    span: 'defines',
     takes: {
       ...POOL,
       '<CLASS>': 'the name of the class: letters, digits, dashes and underscores, in any case',
@@ -64,6 +65,7 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
     }),
   ),
   remoteCommand('list', 'show the storage classes of a pool, and how many lost disks each survives', {
+    span: 'each',
     takes: POOL,
     help: 'Classes that share disks also share their free space.',
   }).action(async ({ output, pool, read }) => {
@@ -76,6 +78,7 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
     output.fields(classFields(report));
   }),
   remoteCommand('set', 'give a file or a directory tree a storage class', {
+    span: 'found',
     takes: {
       ...ON_POOL,
       '<PATH>': 'a file or directory on a mounted pool or in POOL',
@@ -98,6 +101,7 @@ A file keeps its class when it is renamed or linked.`,
     }),
   ),
   remoteCommand('show|get', 'show the storage class of a file or directory', {
+    span: 'found',
     takes: { ...ON_POOL, '<PATH>': 'a file or directory on a mounted pool or in POOL' },
     help: '"ostraka where" shows how a file is stored now.',
     examples: ['/srv/photos/2019'],
@@ -110,6 +114,7 @@ A file keeps its class when it is renamed or linked.`,
     }),
   ),
   remoteCommand('convert', 'rewrite the data that does not match its storage class', {
+    span: 'each',
     takes: {
       ...POOL,
       '--watch': 'show progress until the conversion ends',
@@ -150,6 +155,7 @@ If the pool is not mounted, the command opens it and waits for the end.`,
     });
   }),
   remoteCommand('remove|delete', 'remove a storage class that nothing uses', {
+    span: 'defines',
     takes: { ...POOL, '<CLASS>': 'the class' },
     help: 'The command reads all inodes and blobs to find out whether the class is in use.',
     examples: ['photos ARCHIVE'],

@@ -21,6 +21,7 @@ const control = (name: string, about: string): { about: string; conflicts: strin
 });
 
 export const dedup = remoteCommand('dedup', 'make equal data share one copy, and free the space of the others', {
+  span: 'each',
   takes: {
     ...POOL,
     '--path <DIR>': 'examine only this directory, given in the mount or from the root of the pool',

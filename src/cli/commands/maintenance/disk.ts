@@ -183,6 +183,7 @@ directory again, empty it first.`,
     else output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
   }),
   remoteCommand('group', 'put disks into a group, for storage classes', {
+    span: 'defines',
     takes: {
       ...POOL,
       '<GROUP>': 'the name of the group, such as hdd or ssd, or none',

@@ -24,6 +24,7 @@ export const index = noun('index', 'export, import, back up or place the index o
   examples: ['export photos /backup/photos.ostraka'],
 }).of([
   command('export', 'write a consistent copy of the index to a file or to standard output; the pool may be mounted', {
+    span: 'single',
     takes: { ...POOL, '[FILE]': { about: 'the output file; - means standard output', default: '-' } },
     help: `
 An export holds names, attributes and the small files that are still stored in
@@ -41,6 +42,7 @@ not written to a terminal. --json needs FILE.`,
     output.result({ pool, path, position, rows, bytes });
   }),
   command('import', 'replace the index of a pool with an export; the pool must not be mounted', {
+    span: 'single',
     takes: {
       ...POOL,
       '<FILE>': 'an export or an index backup; for a partition of a cluster also checkpoint:NAME',
@@ -61,6 +63,7 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
     return recoverFrom(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
   remoteCommand('backup|snapshot', 'write an index backup to the disks now; by default this happens once a day', {
+    span: 'each',
     takes: POOL,
     help: `
 The settings index-backup-interval and index-backup-keep control automatic
@@ -75,6 +78,7 @@ index backups. An index backup does not preserve old versions of files.`,
     output.result({ pool, ...result });
   }),
   remoteCommand('place', 'move the voters, which hold the index, to a group of disks', {
+    span: 'each',
     takes: { ...POOL, '--disks <GROUP>': { about: 'the group (see "ostraka disk group"), or all', required: true } },
     help: `
 Every change is written to the voters. If they are on SSDs, a write to a class

@@ -28,6 +28,7 @@ const NEXT_DAEMON_LIMIT_MS = 600_000;
 const NEXT_DAEMON_POLL_MS = 250;
 
 export const scrub = remoteCommand('scrub', 'read and verify everything on the disks, and repair any damage', {
+  span: 'each',
   takes: {
     ...POOL,
     '--watch': 'show progress until the scrub ends',
@@ -36,7 +37,11 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
     '--resume': 'resume a paused scrub',
     '--cancel': 'cancel the scrub; the next one starts from the beginning',
     '--status': 'show the progress and the last runs without starting a scrub',
-    '--if-leader': "in a cluster: do nothing unless this machine leads the pool's partition",
+    '--if-leader': {
+      about: "in a cluster: do nothing unless this machine leads the pool's partition",
+      span: 'named',
+      conflicts: ['all', 'allPartitions'],
+    },
   },
   help: `
 Scrub first verifies and repairs the pool's metadata on every disk: the
@@ -174,6 +179,7 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
 }
 
 export const heal = remoteCommand('heal', 'rebuild missing or damaged shards, and confirm that all blobs are intact', {
+  span: 'each',
   takes: {
     ...POOL,
     '--watch': 'show progress until the heal ends',
@@ -234,6 +240,7 @@ async function remove(client: Client, output: Output, { number }: DiskReport): P
 }
 
 export const rebalance = remoteCommand('rebalance', 'move data until the disks are about equally full', {
+  span: 'each',
   takes: {
     ...POOL,
     '--watch': 'show progress until the rebalance ends',

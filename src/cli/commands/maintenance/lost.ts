@@ -16,6 +16,7 @@ const FILE_HELP = 'the ID or the path that "lost list" shows';
 
 export const lost = noun('lost', 'list the files that have lost data, and put it back or give it up', { examples: ['list photos'] }).of([
   remoteCommand('list', 'list the files that have lost data', {
+    span: 'each',
     takes: { ...POOL, '--given-up': 'list the files whose lost data was given up', '--all': 'do not cut a long list off' },
     help: `
 The list includes older versions, and files that only a snapshot has. It shows
@@ -30,6 +31,7 @@ the damage that is known; "ostraka scrub" finds all of it.`,
     output.result({ pool, files, more });
   }),
   remoteCommand('put-back', 'restore lost data from a backup or from a copy, also in locked files', {
+    span: 'found',
     takes: {
       ...POOL,
       '[FILE]': FILE_HELP,
@@ -58,6 +60,7 @@ all damage is known. The exit code is 10 if files are left, which it names.`,
     output.result({ pool, ...result });
   }),
   remoteCommand('give-up', 'accept that the lost data of a file is gone, even if it is locked', {
+    span: 'found',
     takes: { ...POOL, '[FILE]': FILE_HELP, '--all': 'give up the lost data of all files', '--yes': 'make the change' },
     help: `
 The file stays, with its lock and all bytes that can be read. Reading the others

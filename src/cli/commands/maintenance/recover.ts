@@ -40,7 +40,7 @@ export const recover = command(
       '<NAME>': 'the pool; it must not be mounted',
       '--from-index-backup <FILE|latest>': 'restore this index backup or export, or the newest one on the disks',
       '--from-snapshot <FILE|latest>': { about: 'another name for --from-index-backup', conflicts: ['fromIndexBackup'] },
-      '--discard-unknown': 'accept an earlier recovery, and delete the data that it kept',
+      '--discard-unknown': { about: 'accept an earlier recovery, and delete the data that it kept', span: 'each' },
       '--yes': 'make the change; without this option, only show the plan',
       '--disk <ADDRESS...>': 'for a cluster that this machine has not joined: stores, as given to "cluster init"',
       ...etcdOptions('for a cluster: the empty etcd, if it has other URLs than the lost one'),

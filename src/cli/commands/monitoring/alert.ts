@@ -51,6 +51,7 @@ export const alert = noun('alert', 'send mail, call a webhook or run a command w
   examples: ['add photos --mail root', 'test photos'],
 }).of([
   command('add', 'add a receiver of alerts', {
+    span: 'own',
     takes: {
       ...OWNER,
       ...TARGETS,
@@ -84,26 +85,29 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     output.line(`Try it: ostraka alert test ${pool} ${receiver.id}${all ? ' --all' : ''}`);
     output.result(receiver);
   }),
-  command('list', 'show the receivers, and whether alerts reach them', { takes: OWNER }).action(async ({ context, output }, given) => {
-    const all = await (given.all ? listOfCluster : listOfPool)(context);
-    const rows = all.map(({ id, type, format, receiver, level, pending, failures, error, delivered_at: deliveredAt, dropped }) => {
-      const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
-      const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
-      return [
-        id,
-        format === null ? type : `${type} (${format})`,
-        receiver,
-        level,
-        pending,
-        dropped > 0 ? `${text}; ${dropped} dropped` : text,
-      ];
-    });
-    output.result(all);
-    if (rows.length === 0)
-      output.paragraph(`The pool has no alert receivers. Add one with "ostraka alert add${given.all ? ' --all' : ''}".`);
-    else output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
-  }),
+  command('list', 'show the receivers, and whether alerts reach them', { span: 'own', takes: OWNER }).action(
+    async ({ context, output }, given) => {
+      const all = await (given.all ? listOfCluster : listOfPool)(context);
+      const rows = all.map(({ id, type, format, receiver, level, pending, failures, error, delivered_at: deliveredAt, dropped }) => {
+        const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
+        const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
+        return [
+          id,
+          format === null ? type : `${type} (${format})`,
+          receiver,
+          level,
+          pending,
+          dropped > 0 ? `${text}; ${dropped} dropped` : text,
+        ];
+      });
+      output.result(all);
+      if (rows.length === 0)
+        output.paragraph(`The pool has no alert receivers. Add one with "ostraka alert add${given.all ? ' --all' : ''}".`);
+      else output.table(['ID', 'TYPE', 'RECEIVER', 'LEVEL', 'PENDING', 'STATE'], rows, [0, 4], 5);
+    },
+  ),
   command('remove', 'remove a receiver', {
+    span: 'own',
     takes: { ...OWNER, '<ID>': { about: 'the number that "alert list" shows', parse: parseId } },
     examples: ['photos 2'],
   }).action(async ({ context, folders, output, pool }, { id, all }) => {
@@ -116,6 +120,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     output.result(receiver);
   }),
   remoteCommand('test', 'send a test message now', {
+    span: 'own',
     takes: { ...OWNER, '[ID]': { about: 'only to this receiver', parse: parseId } },
     help: `
 If the pool is running, its daemon sends the message, as it would an alert.

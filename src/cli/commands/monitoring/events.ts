@@ -23,6 +23,7 @@ const CLUSTER_POLL_MS = 2000;
 const SEVERITY_COLUMNS = 8;
 
 export const events = remoteCommand('events', 'show what has happened to a pool', {
+  span: 'own',
   takes: {
     ...POOL,
     ...ALL_NODES,

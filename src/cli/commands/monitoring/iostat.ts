@@ -31,6 +31,7 @@ interface Schedule {
 }
 
 export const iostat = remoteCommand('iostat', 'show the reads and writes of pools and their disks', {
+  span: 'single',
   takes: {
     '[NAME]': 'the pool (default: all that are mounted)',
     '[INTERVAL]': 'the time between reports, such as 5 or 1min',

@@ -24,6 +24,7 @@ import { describeJob, lastRunText } from '../../shared/watch-job.js';
 import { ALL_PARTITIONS, withCluster } from '../whole-cluster.js';
 
 export const status = remoteCommand('status', 'show the disks, health and space of a pool, or of all known pools', {
+  span: 'own',
   takes: {
     '[NAME]': 'the pool',
     ...ALL_PARTITIONS,

@@ -4,6 +4,7 @@ import { POOL } from '../../shared/parameters.js';
 import { formatTime } from '../../shared/values.js';
 
 export const tasks = remoteCommand('tasks', 'list the background tasks of a pool', {
+  span: 'each',
   takes: { ...POOL, '--trust-clock': 'accept the date that the clock shows, so that objects expire and locks end by it' },
   help: `
 A task is idle, running, failing, held or stopped. A failing task is retried.

@@ -20,6 +20,7 @@ type Totals = Pick<LockStep, 'changed' | 'unchanged' | 'refused' | 'refusal'>;
 const BYPASS_HINT = 'Add --bypass-governance to shorten or clear a retention in governance mode, or to turn it into compliance mode.';
 
 export const lock = remoteCommand('lock', 'protect a file or a tree from any change until a time, or show its lock', {
+  span: 'found',
   takes: {
     ...ON_POOL,
     '<PATH>': 'a file or directory on a mounted pool or in POOL',

@@ -11,6 +11,7 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { shellWord } from '../../shared/shell-word.js';
+import { counterpart } from './counterpart.js';
 import { FAILURES_KEPT_MAX, sourceNames } from './snapshot-paths.js';
 
 interface SnapshotPath {
@@ -19,6 +20,7 @@ interface SnapshotPath {
 }
 
 export const rollback = remoteCommand('rollback', 'return the pool or a directory to a snapshot, and remove what is newer', {
+  span: 'found',
   takes: {
     '<POOL>': 'the pool',
     '<SNAPSHOT>': 'the snapshot',
@@ -36,10 +38,11 @@ copied. Stop the programs that write to the directory first.
 A locked file stays. It is listed, like every path that still differs, and the
 exit code is then 1. If the command is interrupted, run it again.`,
   examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
-}).action(({ context, output, pool, remote, open }, { snapshot: name, path: given, yes }) =>
+}).action(({ context, output, pool, remote, open }, { snapshot, path: given, yes }) =>
   open(async (client) => {
     const mountpoint = (remote ? null : (await requestStatus(client)).mountpoint) ?? (await lastMountpoint(context));
-    const target = { name, path: given === undefined ? [] : await sourceNames(given, mountpoint, name) };
+    const name = await counterpart(context, client, snapshot);
+    const target = { name, path: given === undefined ? [] : await sourceNames(given, mountpoint, snapshot) };
     const path = `/${target.path.join('/')}`;
     const what = target.path.length === 0 ? `pool "${pool}"` : `${path} in pool "${pool}"`;
     if (!yes) await confirm(output, client, target, what);

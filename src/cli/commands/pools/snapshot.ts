@@ -20,6 +20,7 @@ import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { scheduleText } from '../reports.js';
 import { formatTime, nowSeconds, present } from '../../shared/values.js';
 import { ALL_PARTITIONS, inPartitions, partitionPools } from '../whole-cluster.js';
+import { counterpart, findSnapshot } from './counterpart.js';
 import { rollback } from './rollback.js';
 import { FAILURES_KEPT_MAX, sourceNames, targetNames } from './snapshot-paths.js';
 
@@ -43,6 +44,7 @@ Example:
   ostraka snapshot restore photos monday /srv/photos/2024`,
 }).of([
   remoteCommand('create', 'take a snapshot', {
+    span: 'own',
     takes: {
       '<POOL>': 'the pool',
       '[SNAPSHOT]': 'its name; the default is the time in UTC, such as 2031-05-17T14-30-00Z',
@@ -60,6 +62,7 @@ exactly the same moment, and if one partition fails, the others keep theirs.`,
     output.line(`Created snapshot "${(await ask({ verb: 'snapshot-create', name })).name}" of pool "${pool}".`);
   }),
   remoteCommand('list', 'list the snapshots, and the space that deleting each would free', {
+    span: 'own',
     takes: { '<POOL>': 'the pool', ...ALL_PARTITIONS },
     help: `
 FREES is the file data that deleting only this snapshot would free, before
@@ -72,6 +75,7 @@ redundancy. Data that several snapshots hold is counted for none of them.
       output.warning('the space of some snapshots could not be counted. Run "ostraka check".');
   }),
   remoteCommand('diff', 'list what changed since a snapshot, or between two', {
+    span: 'found',
     takes: { '<POOL>': 'the pool', '<A>': 'a snapshot', '[B]': 'a later snapshot; the default is the present state' },
     help: `
 Each line starts with added, changed, removed or renamed. Paths start at the
@@ -82,8 +86,11 @@ turn the earlier tree into the later one. A swap goes through a temporary name.
 has two lines. The files in a renamed directory have none. A changed file with
 hard links has a line for each name.`,
     examples: ['photos monday', 'photos monday tuesday | grep ^removed'],
-  }).action(({ output, read }, { a, b }) => read((client) => diff(output, client, a, b))),
+  }).action(({ context, output, read }, { a, b }) =>
+    read(async (client) => diff(output, client, await counterpart(context, client, a), b && (await counterpart(context, client, b)))),
+  ),
   remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
+    span: 'found',
     takes: {
       ...SNAPSHOT,
       '<PATH>': 'the file or directory to restore',
@@ -107,11 +114,12 @@ leads into the mount, and otherwise at the pool's root. / is the entire pool.
 A path that cannot be restored, such as that of a locked file, is reported, and
 the exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
-  }).action(({ context, output, pool, remote, open }, { snapshot: name, oldPermissions, ...given }) =>
+  }).action(({ context, output, pool, remote, open }, { oldPermissions, ...given }) =>
     open(async (client) => {
       const mounted = remote ? null : (await requestStatus(client)).mountpoint;
       const mountpoint = mounted ?? (await lastMountpoint(context));
-      const path = await sourceNames(given.path, mountpoint, name);
+      const path = await sourceNames(given.path, mountpoint, given.snapshot);
+      const name = await counterpart(context, client, given.snapshot);
       const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !remote);
       const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
       const { failures, omissions, ...totals } = await restore(output, client, request);
@@ -126,6 +134,7 @@ the exit code is then 1. If the command is interrupted, run it again.`,
   ),
   rollback,
   remoteCommand('delete', 'delete a snapshot, and free the space that only it holds', {
+    span: 'own',
     takes: { ...SNAPSHOT, ...ALL_PARTITIONS },
     help: `
 The command returns when the snapshot's space is free. It works on a full pool.
@@ -142,6 +151,7 @@ rest in the background, or at its next start.`,
     output.result({ pool, name, freed_bytes: freed });
   }),
   remoteCommand('hold', 'prevent the deletion of a snapshot until a given time', {
+    span: 'own',
     takes: {
       ...SNAPSHOT,
       '--until <TIME>': { about: 'the end of the hold, such as 2031-05-17 or 30d', required: true, parse: parseUntil },
@@ -162,6 +172,7 @@ TIME is a date, a date and time, or a duration from now.`,
     output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
   }),
   remoteCommand('schedule', 'take and delete snapshots automatically', {
+    span: 'own',
     takes: {
       '<POOL>': 'the pool',
       '--hourly <NUMBER>': keeps('hours'),
@@ -238,9 +249,7 @@ async function whereFound(
   work: (client: Client) => Promise<object>,
 ): Promise<void> {
   const results = await inPartitions(context, async (client) => {
-    let found = false;
-    for await (const { items } of taskPages(client, { verb: 'snapshot-list', sizes: false }))
-      found ||= items.some((each) => each.name === name);
+    const found = (await findSnapshot(client, name)) !== undefined;
     return { name, found, ...(found && (await work(client))) };
   });
   output.lines(results.map(({ pool, found }) => `Snapshot "${name}" of pool "${pool}" ${found ? outcome : 'does not exist'}.`));

@@ -22,7 +22,7 @@ import { withDaemon } from '../../shared/with-pool.js';
 const FSYNCS_IN_FLIGHT = 4;
 const PROGRESS_INTERVAL_MS = 1000;
 
-export const sync = command('sync', 'wait until everything written so far is durable on the disks', { takes: POOL }).action(
+export const sync = command('sync', 'wait until everything written so far is durable on the disks', { span: 'each', takes: POOL }).action(
   async ({ folders, output, pool }) => {
     const definition = await readDefinition(folders, pool);
     await withDaemon(folders, definition, async (client) => {

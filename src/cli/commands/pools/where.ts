@@ -14,6 +14,7 @@ import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 const SHOWN_MAX = 40;
 
 export const where = remoteCommand('where', 'show which disks a file is on, shard by shard', {
+  span: 'found',
   takes: { ...ON_POOL, '<FILE>': 'a file on a mounted pool or in POOL', '--json': 'print all blobs as JSON with stable field names' },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],
 }).action(async ({ context, output }, { pool: named, file }) => {
