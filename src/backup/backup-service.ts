@@ -14,14 +14,18 @@ import { BACKUPS_MAX } from '../pool/limits.js';
 import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report.js';
 import { BackupRun, dropOwnSnapshots } from './backup-run.js';
 import { type Backup, checkBackupName, Definitions, noSuchBackup, type DestinationAccess } from './definitions.js';
+import type { OpenPart } from './choose-parts.js';
+import { isSshAddress } from './ssh/address.js';
 import { Meter } from './meter.js';
-import { destinationsOverlap, withDestination } from './open-destination.js';
+import { destinationsOverlap, openDestination, reconnecting, withDestination } from './open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
 import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
 import type { Delivered, Destination, DestinationOptions } from './destination.js';
 import { Verification } from './verification.js';
 import { partAddress } from './transfer/part-address.js';
+
+type Restored = Pick<RunResult, 'incomplete'>;
 
 /** The clock is polled, because a timer would miss its jumps and a suspended machine. */
 const POLL_MS = 5000;
@@ -168,24 +172,54 @@ export class BackupService implements CopiesReporter {
   }
 
   /** Works like `withDestination`, for a restore. Damage at the destination of one of this pool's backups goes on record. */
-  async readFrom<T extends Pick<RunResult, 'incomplete'>>(
+  readFrom<T extends Restored>(
     access: DestinationAccess,
     limit: number | undefined,
     work: Work,
     use: (destination: Destination) => Promise<T>,
   ): Promise<T> {
-    const seen = { packs: [] as string[], isIncomplete: false };
+    return this.#noteDamage(access, work, (opened) =>
+      this.withDestination(access, limit, work, (destination) => {
+        opened.push(destination);
+        return use(destination);
+      }),
+    );
+  }
+
+  /** Works like `readFrom`, for the backup of a whole cluster at `access`. Only the damage in this partition's part goes on record. */
+  readFromParts<T extends Restored>(
+    access: DestinationAccess,
+    whole: string,
+    limit: number | undefined,
+    work: Work,
+    use: (open: OpenPart) => Promise<T>,
+  ): Promise<T> {
+    const { cluster, random } = this.site;
+    const part = (partition: number): DestinationAccess => ({ ...access, address: partAddress(whole, partition) });
+    return this.#noteDamage(part(cluster?.partition ?? 0), work, (opened) => {
+      const attempt = (): Promise<T> =>
+        use(async (partition) => {
+          const destination = await openDestination(part(partition), { ...work, random, limit });
+          if (partition === cluster?.partition) opened.push(destination);
+          return destination;
+        });
+      return isSshAddress(whole) ? reconnecting(work, attempt) : attempt();
+    });
+  }
+
+  async #noteDamage<T extends Restored>(access: DestinationAccess, work: Work, read: (opened: Destination[]) => Promise<T>): Promise<T> {
+    const opened: Destination[] = [];
+    let isIncomplete = false;
     try {
-      const result = await this.withDestination(access, limit, work, (destination) =>
-        use(destination).finally(() => (seen.packs = [...(destination.suspects ?? [])])),
-      );
-      seen.isIncomplete = result.incomplete !== undefined;
+      const result = await read(opened);
+      isIncomplete = result.incomplete !== undefined;
       return result;
     } catch (thrown) {
-      seen.isIncomplete = isErrno(thrown, 'EBADMSG');
+      isIncomplete = isErrno(thrown, 'EBADMSG');
       throw thrown;
     } finally {
-      if (seen.isIncomplete || seen.packs.length > 0) await this.#suspect(access, seen, work).catch(ignoreFailure);
+      const packs = opened.flatMap(({ suspects = [] }) => [...suspects]);
+      if (isIncomplete || packs.length > 0) await this.#suspect(access, { packs, isIncomplete }, work).catch(ignoreFailure);
     }
   }
 

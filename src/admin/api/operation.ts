@@ -27,6 +27,8 @@ export interface DefinitionRoute<Request, Answer> {
   readonly definition: 'new' | 'existing';
   /** Returns the fields that differ in the requests for the other partitions, from the answer of partition 0. */
   readonly others?: (answer: Answer) => Partial<Request>;
+  /** The option that a command needs when it is repeated. */
+  readonly repeatsWith?: string;
   /** Without it, the first answer counts. */
   readonly merge?: (answers: readonly Answer[], request: Request) => Answer;
 }

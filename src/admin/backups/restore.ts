@@ -2,9 +2,9 @@
 import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { asOperatingError, orElse, refuse } from '../../base/errors.js';
-import type { Destination } from '../../backup/destination.js';
-import { normaliseDestination, openDestination } from '../../backup/open-destination.js';
-import { partAddress } from '../../backup/transfer/part-address.js';
+import type { OpenPart } from '../../backup/choose-parts.js';
+import { normaliseDestination } from '../../backup/open-destination.js';
+import type { ReceiveResult } from '../../backup/results.js';
 import type { Definer } from '../../backup/restored-definitions.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
 import { parseAccess } from '../../targets/access.js';
@@ -66,18 +66,19 @@ export const restoreOperations = [
       ]);
       const { site } = backups;
       return TransferTask.begin(host, connection, async (work) => {
-        const open = (partition: number): Promise<Destination> =>
-          openDestination(
-            { ...access, address: partAddress(backup?.whole ?? access.address, partition) },
-            { ...work, random: site.random, limit: request.limit },
-          );
-        if (backup?.whole !== undefined) return { received: await restoreCluster(site, open, site.cluster?.partition ?? 0, options, work) };
+        const fromParts = (use: (open: OpenPart) => Promise<ReceiveResult>): Promise<ReceiveResult> =>
+          backups.readFromParts(access, backup?.whole ?? access.address, request.limit, work, use);
+        if (backup?.whole !== undefined)
+          return { received: await fromParts((open) => restoreCluster(site, open, site.cluster?.partition ?? 0, options, work)) };
         const received = await backups
           .readFrom(access, request.limit, work, (destination) => restore(site, destination, options, work))
           .catch(async (thrown: unknown) => {
             const mayBeCluster = backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
-            if (!mayBeCluster || (await pointsOfPart(open, 0).catch(orElse([]))).length === 0) throw thrown;
-            return restoreCluster(site, open, 0, options, work);
+            if (!mayBeCluster) throw thrown;
+            return fromParts(async (open) => {
+              if ((await pointsOfPart(open, 0).catch(orElse([]))).length === 0) throw thrown;
+              return restoreCluster(site, open, 0, options, work);
+            });
           });
         return { received };
       });

@@ -84,7 +84,7 @@ export const setUpOperations = [
       ...scoped,
     },
     // The other partitions follow partition 0, which has refused a name that exists.
-    route: { definition: 'new', others: () => ({ header: undefined, replace: true }) },
+    route: { definition: 'new', others: () => ({ header: undefined, replace: true }), repeatsWith: '--replace' },
     answer: v.object({ ...backupReportSchema.entries, warnings: v.optional(texts), recovery: v.optional(recoverySchema) }),
     audit: {
       fields: ['name', 'address', 'path', 'every', 'keep', 'limit', 'accounts', 'expireOthers', 'parity', 'verifyEvery', 'replace'],

@@ -32,8 +32,9 @@ export async function defineEverywhere(
     }
   for (const [partition, { code, message, hint }] of failed) {
     const more = failed.size > 1 ? ` and ${plural(failed.size - 1, 'more partition')}` : '';
+    const option = route.repeatsWith === undefined ? '' : `, with ${route.repeatsWith}`;
     throw new OperatingError(code, `the request has failed in partition ${partition}${more}: ${message}`, {
-      hint: `${hint ?? ''} It has succeeded in ${plural(answers.length, 'partition')}. Repeat it for the others.`.trim(),
+      hint: `${hint ?? ''} It has succeeded in ${plural(answers.length, 'partition')}. Repeat it for the others${option}.`.trim(),
     });
   }
   if (answers.length === 0 && absent[0] !== undefined) throw absent[0];
