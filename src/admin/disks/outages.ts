@@ -36,7 +36,7 @@ export async function changeOutage(host: Host, name: string, offline: boolean): 
   const { diskSet } = pool;
   if (pool.log.external !== undefined)
     throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
-      hint: 'Stop or start the store itself. The cluster works without it, and heals it when it returns.',
+      hint: 'Stop or start the store itself. The cluster works without it. One that was declared failed needs "ostraka disk drain".',
     });
   const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
   const { number, id, role, voter, directory } = memberNamed(pool, name);

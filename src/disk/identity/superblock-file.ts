@@ -97,12 +97,14 @@ async function readFound(directory: ReadableDirectory): Promise<Found> {
   }
 }
 
+export const NO_SUPERBLOCK = 'is not a disk of a pool: it has no superblock';
+
 async function openSuperblock(directory: ReadableDirectory): Promise<DiskFile> {
   try {
     return await directory.open(SUPERBLOCK_FILE);
   } catch (error) {
     if (!(error instanceof OperatingError) || error.code !== 'ENOENT') throw error;
-    throw new OperatingError('ENOENT', `${directory.directory} is not a disk of a pool: it has no superblock`, {
+    throw new OperatingError('ENOENT', `${directory.directory} ${NO_SUPERBLOCK}`, {
       disk: directory.directory,
       path: SUPERBLOCK_FILE,
       hint: 'If a file system belongs there, mount it.',

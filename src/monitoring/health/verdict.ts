@@ -179,16 +179,15 @@ function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generat
     yield problem('too-few-disks', 'degraded', `The code needs ${k + m} disks, and the pool has ${members}. Run "ostraka disk add"`);
 }
 
-function* diskProblems({ disks }: HealthFacts): Generator<HealthProblem> {
+function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
+  const outlook =
+    (open?.lostBlobs ?? 0) > 0
+      ? 'If it works again, "ostraka disk drain" copies the shards from it that cannot be rebuilt'
+      : 'It leaves the pool soon after heal has rebuilt its shards';
   for (const disk of disks) {
     const { state, reason } = disk.report;
     if (disk.emptied) continue;
-    if (state === 'failed')
-      yield problem(
-        'disk-failed',
-        'degraded',
-        `${named(disk)} was declared failed. It leaves the pool soon after heal has rebuilt its shards`,
-      );
+    if (state === 'failed') yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. ${outlook}`);
     else if (state === 'offline') yield problem('disk-offline', 'degraded', `${named(disk)} is offline: ${reason ?? 'it cannot be found'}`);
     else if (disk.unanswered !== undefined)
       yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);

@@ -6,6 +6,7 @@
  *   active ──drain──▶ draining ──remove (it has no shards)──▶ gone
  *     │  ▲────cancel────┘
  *     └──replace, remove --force (if it is offline)──▶ failed ──automatically, once it has no shards──▶ gone
+ *                                                        └──drain (if it is back)──▶ draining
  *
  * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is created with the pool, and
  * stopped before the log closes.
@@ -112,16 +113,29 @@ export class MembershipChanger {
 
   /**
    * Marks a disk as draining or active. The drain job moves the shards.
-   * @throws OperatingError EINVAL if too few disks would be left for the code
+   * @throws OperatingError EINVAL if too few disks would be left for the code; ENODEV if a failed disk is still away
    */
   setDraining(number: DiskNumber, on: boolean): Promise<Member> {
     return this.exclusively(async () => {
       const { state, role } = this.member(number);
-      if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} has failed: there is nothing to drain`);
-      if (on && role === 'data') this.#refuseTooFew(number);
+      if (state === 'failed' && !on)
+        throw new OperatingError('EINVAL', `disk ${number} was declared failed`, { hint: 'If it works again, drain it first.' });
+      if (state !== 'failed' && on && role === 'data') this.#refuseTooFew(number);
       await this.#setState(number, on ? 'draining' : 'active');
+      if (state === 'failed') await this.#reopen(number);
       await this.#settle();
       return this.member(number);
+    });
+  }
+
+  /** A disk that was declared failed may turn out to have the only good copy of a shard. @throws OperatingError ENODEV */
+  async #reopen(number: DiskNumber): Promise<void> {
+    await this.#options.diskSet.probeNow();
+    if (this.#canBeRead(number)) return;
+    const reason = this.#setMember(number)?.reason?.message ?? 'it cannot be found';
+    await this.#setState(number, 'failed');
+    throw new OperatingError('ENODEV', `disk ${number} has failed, and cannot be read: ${reason}`, {
+      hint: 'Connect it at its old place, or let heal rebuild its shards.',
     });
   }
 

@@ -11,6 +11,7 @@ import { asOperatingError } from '../../base/errors.js';
 import { segmentEpoch } from '../../base/data/ids.js';
 import { SHARD_ALIGN_BYTES } from '../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { isFull, type Pool } from '../disks/pool.js';
 import { SEGMENT_COUNTERS } from '../format/segment-format.js';
 import type { FoundRecord } from '../api/storage.js';
@@ -109,12 +110,12 @@ async function copy(disk: Disk, from: DiskFile, offset: number, bytes: number, p
   }
 }
 
-/** What of a range can be read; block by block where not all of it can. */
+/** What of a range can be read; block by block where not all of it can. A store takes seconds to fail each read, so it gets one. */
 async function readable(file: DiskFile, offset: number, bytes: number): Promise<{ start: number; content: Buffer }[]> {
   try {
     return [{ start: offset, content: await file.read(offset, bytes) }];
   } catch (thrown) {
-    if (asOperatingError(thrown).code !== 'EIO' || bytes <= SHARD_ALIGN_BYTES) return [];
+    if (asOperatingError(thrown).code !== 'EIO' || bytes <= SHARD_ALIGN_BYTES || isStoreAddress(file.disk.directory)) return [];
     const half = Math.ceil(bytes / 2 / SHARD_ALIGN_BYTES) * SHARD_ALIGN_BYTES;
     return [...(await readable(file, offset, half)), ...(await readable(file, offset + half, bytes - half))];
   }

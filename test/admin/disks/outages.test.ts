@@ -1,6 +1,6 @@
 /** `disk offline` and `disk online` on a pool that is open in this process. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, readdir, readlink, rename, rm } from 'node:fs/promises';
+import { mkdir, open, readdir, readlink, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -94,6 +94,34 @@ t.test('a disk that blobs or the quorum depend on is refused', async (t) => {
   const mirrored = await mirror.open();
   await rm(join(mirror.folders.state, 'witness'), { recursive: true });
   await t.rejects(offline(mirrored, 1), { code: 'EBUSY', message: /needs 2 up-to-date voters, and 1 would be left/ });
+});
+
+t.test('a disk that was declared failed is drained when it returns', async (t) => {
+  const rig = await PoolRig.create(t, 3);
+  const [first = '', second = '', , fresh = ''] = rig.disks(4);
+  const content = randomBytes(2 * MiB);
+  let pool = await rig.open();
+  await writeFile(pool, 'file', content);
+  await rig.close(pool);
+  await rename(first, `${first}.away`);
+  for (const name of await readdir(join(second, 'segments'))) {
+    const segment = await open(join(second, 'segments', name), 'r+');
+    await segment.write(randomBytes(MiB), 0, MiB, 64 * 1024).finally(() => segment.close());
+  }
+  await mkdir(fresh, { recursive: true });
+  pool = await rig.open();
+  await ask(pool, { verb: 'disk-replace', disk: '1', directory: fresh, force: false });
+  await until('heal has met the damage', async () => (await status(pool)).messages.join().includes('"ostraka disk drain" copies'));
+  await t.rejects(readFile(pool, 'file'), { code: 'EIO' });
+  await t.rejects(ask(pool, { verb: 'disk-drain', disk: '1', on: true }), { code: 'ENODEV' });
+  t.match(await status(pool), { disks: [{ state: 'failed' }] });
+
+  await rename(`${first}.away`, first);
+  t.match(await ask(pool, { verb: 'disk-drain', disk: '1', on: true }), { disk: { state: 'draining' } });
+  t.ok((await readFile(pool, 'file')).equals(content));
+  await until('the disk has left', async () => (await ask(pool, { verb: 'disk-remove', disk: '1', force: false })).gone);
+  await healed(pool);
+  t.ok((await readFile(pool, 'file')).equals(content));
 });
 
 t.test('a new disk takes the place of one that was taken offline', { skip: longOnly }, async (t) => {
