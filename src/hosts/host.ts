@@ -86,3 +86,12 @@ export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> =>
 export async function updateFile(path: string, text: string): Promise<void> {
   if ((await readFile(path, 'utf8').catch(orElse(undefined))) !== text) await replacePrivateFile(path, text);
 }
+
+export function refuseRemoved({ id, cluster }: Host, list: HostList | undefined): void {
+  if (list?.hosts.some((each) => each.id === id && each.state === 'removed') === true)
+    refuse(
+      'EPERM',
+      `this host has been removed from cluster "${cluster}"`,
+      `Forget the cluster with: ostraka cluster leave ${cluster} --force`,
+    );
+}

@@ -37,3 +37,5 @@ export const ETCD_STOP_MS = 3000;
 /** The log of etcd is begun again at this size, and one older file is kept. */
 export const ETCD_LOG_BYTES_MAX = 16 * MiB;
 export const SCRUB_DAYS = 30;
+/** How often a host whose store has lost data asks whether the partitions can be scrubbed. */
+export const LOSS_CHECK_MS = 5000;

@@ -3,11 +3,12 @@
  * no partition needs that store. The partitions themselves refuse to give up a store that holds the only copy of something.
  */
 import { systemRandom } from '../base/async/clock.js';
-import { isErrno, refuse } from '../base/errors.js';
+import { isErrno, refuse, type ErrnoName } from '../base/errors.js';
 import { tryPort } from '../base/net/ports.js';
 import { removeNode } from '../cluster/registry/changes.js';
 import { activeHosts, presentHosts, type HostRecord } from '../cluster/registry/hosts.js';
 import { findRegistry } from '../cluster/registry/registry.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { Connection, Waiting } from './connection.js';
 import { memberOf, otherVoters } from './etcd-member.js';
 import { isSamePlace, portOf } from './host.js';
@@ -64,11 +65,14 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
     const holding = (await findRegistry(kv)) === undefined ? [] : (await partitionStates(connection)).filter((each) => storeIn(each, old));
     const [status] = holding;
     if (status === undefined) return;
+    const lost = holding.find((each) => storeIn(each, old)?.state === 'failed' && each.problems.some(({ code }) => code === 'blobs-lost'));
+    if (lost !== undefined) return takeBack(connection, old, lost);
     const waiting = holding.map((each) => waitingFor(`the store of "${old.name}" still has shards`, each));
     const busy = waiting.find(({ advances }) => advances);
     if (busy !== undefined) return busy;
     const disk = String(storeIn(status, old)?.number);
-    await askPool(host, status.pool, (client) => client.request({ verb: 'disk-remove', disk, force: isDead })).catch(unlessGone);
+    // A partition drops a failed store by itself once it has rebuilt the shards.
+    await askPool(host, status.pool, (client) => client.request({ verb: 'disk-remove', disk, force: isDead })).catch(unless('ENOENT'));
     return waiting[0];
   });
   // The successor in etcd votes before a living member goes.
@@ -78,9 +82,25 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
   );
 }
 
-/** A partition drops a failed store by itself once it has rebuilt the shards. */
-function unlessGone(thrown: unknown): void {
-  if (!isErrno(thrown, 'ENOENT')) throw thrown;
+/** The rebuild has met damage on another store, so only the old host has some of the data. */
+async function takeBack(connection: Connection, old: HostRecord, status: StatusReport): Promise<Waiting> {
+  const waiting = waitingFor(`some data cannot be rebuilt without the store of "${old.name}"`, status);
+  if ((await connection.hosts()).states.has(old.id)) {
+    const disk = String(storeIn(status, old)?.number);
+    await askPool(connection.host, status.pool, (client) => client.request({ verb: 'disk-drain', disk, on: true })).catch(unless('ENODEV'));
+  } else if (!status.jobs.some(({ kind, state }) => kind === 'heal' && state === 'running'))
+    refuse(
+      'EIO',
+      waiting.state,
+      `Start "${old.name}" and every host that is down, and repeat the command. If they are lost, "ostraka lost" lists and gives up those files.`,
+    );
+  return waiting;
+}
+
+function unless(code: ErrnoName): (thrown: unknown) => void {
+  return (thrown) => {
+    if (!isErrno(thrown, code)) throw thrown;
+  };
 }
 
 /** Moves the host's data to the others, and removes it. */

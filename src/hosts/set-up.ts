@@ -24,6 +24,7 @@ import { putScope } from '../cluster/registry/scope.js';
 import { ensureFolder, type Folders } from '../config/folders.js';
 import { changeDefinition, checkPoolName, dataPlaces, findDefinition, nameTaken } from '../config/pool-definition.js';
 import { DEFAULT_REGION, formatListen, type Listening } from '../config/s3-settings.js';
+import { NO_SUPERBLOCK } from '../disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
 import { createPool } from '../pool/offline/create-pool.js';
 import { checkPorts, requestAdmission, type Invitation } from './admission.js';
@@ -36,6 +37,7 @@ import {
   isSamePlace,
   knownHosts,
   portOf,
+  refuseRemoved,
   rememberHosts,
   SERVICES,
   storeAddress,
@@ -49,9 +51,8 @@ import {
 import { PORT_MS, SCRUB_DAYS } from './limits.js';
 import { askPool } from './pools.js';
 import { findProcess } from './processes.js';
-import { awaitRedundancy, awaitServices, partitionStates, storeIn } from './readiness.js';
+import { awaitRedundancy, awaitServices, partitionStates, storeIn, storesIn, waitingFor } from './readiness.js';
 import { finishRemoval, hostNamed, releaseDead } from './removal.js';
-import { refuseRemoved } from './supervisor.js';
 
 export interface WantedHost extends Place {
   readonly cluster: string;
@@ -82,7 +83,14 @@ async function settle(folders: Folders, wanted: WantedHost): Promise<Host> {
   await findEtcd();
   const earlier = await findHost(folders, cluster);
   if (earlier === undefined) {
-    for (const pool of [cluster, storePool(cluster)]) if ((await findDefinition(folders, pool)) !== undefined) throw nameTaken(pool);
+    if ((await findDefinition(folders, cluster)) !== undefined) throw nameTaken(cluster);
+    const store = storePool(cluster);
+    if ((await findDefinition(folders, store)) !== undefined)
+      refuse(
+        'EEXIST',
+        `a pool named "${store}" already exists`,
+        `If it is left from a host that was removed, run: ostraka destroy ${store}`,
+      );
     const identity = { id: newUuid(systemRandom), secret: Buffer.from(systemRandom.bytes(20)).toString('hex') };
     return { ...identity, cluster, name, host, port, s3, plan, bind: await bindOf(host), folders, files: hostFiles(folders, cluster) };
   }
@@ -216,6 +224,12 @@ export async function prepareJoiner(folders: Folders, wanted: WantedHost, invita
   return { host, store: await ensureStore(host, wanted) };
 }
 
+/** The caller holds the lock. */
+async function changeOwn(connection: Connection, change: Partial<HostRecord>): Promise<void> {
+  const own = (await connection.hosts()).list.hosts.find(({ id }) => id === connection.host.id);
+  if (own !== undefined && !isDeepStrictEqual(own, { ...own, ...change })) await connection.putHosts({ ...own, ...change });
+}
+
 /** Puts the host into the list. @param replaces the name of a dead host */
 export async function enlist(connection: Connection, store: Store, replaces: string | undefined): Promise<void> {
   const { host, etcd } = connection;
@@ -227,7 +241,9 @@ export async function enlist(connection: Connection, store: Store, replaces: str
     refuse(
       'EEXIST',
       `this host has joined already, and not in place of "${replaces}"`,
-      `Run: ostraka cluster retire ${host.cluster} --host ${replaces} --dead`,
+      replaces === own.name
+        ? `To give it a new store, run "ostraka cluster stop ${host.cluster}" and "ostraka destroy ${storePool(host.cluster)}", and join without --replace.`
+        : `Run: ostraka cluster retire ${host.cluster} --host ${replaces} --dead`,
     );
   if (own === undefined) {
     const old = replaces === undefined ? undefined : hostNamed(presentHosts(first.list), replaces, host.cluster);
@@ -248,10 +264,11 @@ export async function enlist(connection: Connection, store: Store, replaces: str
       if (successor !== undefined)
         refuse('EEXIST', `host "${successor.name}" is replacing "${replaces}" already`, 'Repeat the command there.');
       const waiting = old && (await releaseDead(connection, old));
-      return waiting ?? connection.putHosts({ ...recordOf(host, store), ...(old && { replaces: old.id }) });
+      return waiting ?? connection.putHosts({ ...recordOf(host, store), joining: true, ...(old && { replaces: old.id }) });
     };
     await connection.until(() => connection.exclusively(add));
-  }
+  } else if (!isDeepStrictEqual([own.code, own.disks], [store.code, store.disks]))
+    await connection.until(() => connection.exclusively(() => changeOwn(connection, { code: store.code, disks: store.disks })));
   await rememberHosts(host, (await connection.hosts()).list);
 }
 
@@ -268,33 +285,58 @@ async function form(connection: Connection, warn: (texts: readonly string[]) => 
   return true;
 }
 
-/** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
-export async function completeJoin(connection: Connection, warn: (texts: readonly string[]) => void): Promise<boolean> {
+/** Puts the host's store into every partition: as a further one, in place of that of `old`, or in place of its own if it is empty again. */
+async function addStore(connection: Connection, old: HostRecord | undefined, { warn, force }: Joining): Promise<Waiting | void> {
   const { host } = connection;
   const { cluster } = host;
+  const states = await partitionStates(connection);
+  const status = states.find((each) => storeIn(each, host)?.present !== true);
+  if (status === undefined) return;
+  const own = storeIn(status, host);
+  if (own !== undefined && own.reason?.includes(NO_SUPERBLOCK) !== true) return waitingFor("this host's store is not online", status);
+  // The partition that is asked changes last, so the first that needs the change tells what all need.
+  const [directory, disk] = [storeAddress(cluster, host), own ?? (old && storeIn(status, old))];
+  const answer = await askPool(host, status.pool, (client) =>
+    disk
+      ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force })
+      : client.request({ verb: 'disk-add', directory, zone: null }),
+  ).catch((thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    if (code !== 'EIO' || !message.includes('cannot be read without')) throw thrown;
+    return refuse(code, message, 'Start every host that is down, and repeat the command. If they are lost, add --force.');
+  });
+  warn(answer.warnings);
+  return { state: "this host's store has been added" };
+}
+
+interface Joining {
+  readonly warn: (texts: readonly string[]) => void;
+  /** The store that is replaced may have the only copy of some data. */
+  readonly force: boolean;
+}
+
+/** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
+export async function completeJoin(connection: Connection, joining: Joining): Promise<boolean> {
+  const { host } = connection;
   await awaitServices(connection, { ignoresEtcd: (await findRegistry(connection.kv).catch(ignoreFailure)) !== undefined });
   let [isFormed, old]: [boolean, HostRecord | undefined] = [false, undefined];
+  let rebuilds = false;
   await connection.until(async () => {
     const { hosts } = (await connection.hosts()).list;
     old = hosts.find((each) => hosts.some(({ id, replaces }) => id === host.id && replaces === each.id));
-    isFormed = await connection.exclusively(() => form(connection, warn));
+    isFormed = await connection.exclusively(() => form(connection, joining.warn));
   });
-  if (isFormed)
+  if (isFormed) {
+    await connection.until(() => addStore(connection, old, joining));
+    await connection.until(() => scheduleScrubs(connection));
     await connection.until(async () => {
-      const states = await partitionStates(connection);
-      if (states.every((status) => storeIn(status, host) !== undefined)) return;
-      const [directory, disk] = [storeAddress(cluster, host), old && states[0] && storeIn(states[0], old)];
-      const answer = await askPool(host, cluster, (client) =>
-        disk
-          ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force: false })
-          : client.request({ verb: 'disk-add', directory, zone: null }),
-      );
-      warn(answer.warnings);
+      rebuilds = old !== undefined || (await partitionStates(connection)).some((status) => storesIn(status, host).length > 1);
     });
-  if (isFormed) await connection.until(() => scheduleScrubs(connection));
+  }
   if (old !== undefined) await finishRemoval(connection, old, true);
+  await connection.until(() => connection.exclusively(() => changeOwn(connection, { joining: false })));
   await awaitServices(connection, { withNodes: isFormed });
-  if (old !== undefined && isFormed) await awaitRedundancy(connection);
+  if (rebuilds) await awaitRedundancy(connection);
   return isFormed;
 }
 

@@ -7,15 +7,16 @@ import type { Server } from 'node:https';
 import { requestStatus } from '../admin/client/pool-status.js';
 import { systemClock } from '../base/async/clock.js';
 import { within } from '../base/async/waiting.js';
-import { allSettled, asOperatingError, ignoreFailure, refuse } from '../base/errors.js';
+import { allSettled, asOperatingError, ignoreFailure } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { steady } from '../base/tasks/backoff.js';
 import { Task } from '../base/tasks/task.js';
 import type { Lease } from '../cluster/api/key-value.js';
 import { HOST_STATES_PREFIX } from '../cluster/api/keys.js';
+import { partitionNames } from '../cluster/api/partition-name.js';
 import type { HostList, HostState } from '../cluster/registry/hosts.js';
 import { encodeRecord } from '../cluster/registry/records.js';
-import { findRegistry } from '../cluster/registry/registry.js';
+import { findRegistry, readRegistry } from '../cluster/registry/registry.js';
 import { ensureFolder } from '../config/folders.js';
 import { findDefinition, storeS3Settings } from '../config/pool-definition.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
@@ -26,7 +27,7 @@ import { ensureCertificate, revokeHosts } from './certificates.js';
 import { Connection } from './connection.js';
 import { ensureEtcd, followMembers, hasEtcdData, reclaimSpace, stopEtcd } from './etcd-member.js';
 import { etcdSettings, knownHosts, portOf, readHost, rememberHosts, storePool, type Host } from './host.js';
-import { HOST_LEASE_SECONDS, ROUND_MS, SPACE_CHECK_MS, STORE_ANSWER_MS, USAGE_REPORT_MS } from './limits.js';
+import { HOST_LEASE_SECONDS, LOSS_CHECK_MS, ROUND_MS, SPACE_CHECK_MS, STORE_ANSWER_MS, USAGE_REPORT_MS } from './limits.js';
 import { admitToStore, askPool, startPool, stopPool } from './pools.js';
 import { pidFile } from './processes.js';
 
@@ -48,6 +49,9 @@ class Supervisor {
   /** The versions of the list that the revocations and the store's keys follow. */
   #revoked: number | undefined;
   #admitted = 0;
+  /** The store's finding that it has lost data, and the one for which each partition was last scrubbed. */
+  #loss: string | undefined;
+  readonly #scrubbed = new Map<string, string>();
   #reported = { text: '', atMs: 0 };
 
   constructor(
@@ -57,7 +61,7 @@ class Supervisor {
     private readonly log: Log,
   ) {
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
-      new Task({ name: what, what, effect: 'writes', everyMs, retry: steady(everyMs), step }, { clock: systemClock, log });
+      new Task({ name: what, what, effect: 'writes', everyMs, retry: steady(ROUND_MS), step }, { clock: systemClock, log });
     this.tasks = [
       task('keeping the certificates', () => this.#certificates()),
       task('running etcd', () => this.#etcd()),
@@ -65,6 +69,7 @@ class Supervisor {
       task('running the store', () => this.#store()),
       task('running the node', () => this.#node()),
       task("reclaiming etcd's space", () => reclaimSpace(connection, log), SPACE_CHECK_MS),
+      task("having the store's lost data rebuilt", () => this.#scrubAfterLoss(), LOSS_CHECK_MS),
       task('reporting', () => this.#report()),
     ];
   }
@@ -125,6 +130,22 @@ class Supervisor {
     this.started.add(cluster);
   }
 
+  /** Only the partitions can rebuild what the store has lost, and they learn of it by reading. */
+  async #scrubAfterLoss(): Promise<void> {
+    const [{ host, connection }, loss] = [this, this.#loss];
+    if (loss === undefined) return this.#scrubbed.clear();
+    for (const pool of partitionNames((await readRegistry(connection.kv)).config))
+      if (this.#scrubbed.get(pool) !== loss)
+        await askPool(host, pool, async (client) => {
+          // A run in progress may have passed those shards.
+          const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
+          if (['running', 'waiting', 'paused'].includes(job.state)) return;
+          await client.request({ verb: 'job', kind: 'scrub', action: 'start' });
+          this.#scrubbed.set(pool, loss);
+          this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
+        });
+  }
+
   async #report(): Promise<void> {
     const { host, connection } = this;
     if (this.state === undefined) return;
@@ -134,6 +155,9 @@ class Supervisor {
     }
     const asked = askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure);
     const status = await within(systemClock, STORE_ANSWER_MS, asked);
+    // What a store lacks for want of disks may return.
+    const hasDisks = status?.problems.every(({ code, health }) => code !== 'disks-missing' || health !== 'failing') === true;
+    if (status !== undefined) this.#loss = hasDisks ? status.problems.find(({ code }) => code === 'blobs-lost')?.message : undefined;
     const failures = this.tasks.slice(0, -1).flatMap(({ spec, failure }) => (failure ? `${spec.what} failed: ${failure.message}` : []));
     const state: HostState = {
       obeys: Math.min(this.#revoked ?? 0, this.#admitted),
@@ -154,15 +178,6 @@ class Supervisor {
     await connection.kv.transact([], [put]);
     this.#reported = { text, atMs };
   }
-}
-
-export function refuseRemoved({ id, cluster }: Host, list: HostList | undefined): void {
-  if (list?.hosts.some((each) => each.id === id && each.state === 'removed') === true)
-    refuse(
-      'EPERM',
-      `this host has been removed from cluster "${cluster}"`,
-      `Forget the cluster with: ostraka cluster leave ${cluster} --force`,
-    );
 }
 
 /** Runs until SIGTERM, or until the host is removed, and then stops its services. SIGUSR2 starts the pools that do not run. */

@@ -23,6 +23,8 @@ const hostSchema = v.looseObject({
   state: v.picklist(['active', 'leaving', 'removed']),
   /** The host whose place it takes. */
   replaces: v.optional(uuid),
+  /** Its `cluster join` has not ended. */
+  joining: v.optional(v.boolean()),
   /** Its store, as it was when the host joined. */
   code: v.string(),
   disks: v.array(v.string()),
@@ -69,15 +71,18 @@ export async function findHosts(kv: KeyValueStore): Promise<Hosts | undefined> {
 export const presentHosts = ({ hosts }: HostList): HostRecord[] => hosts.filter(({ state }) => state !== 'removed');
 export const activeHosts = ({ hosts }: HostList): HostRecord[] => hosts.filter(({ state }) => state === 'active');
 
+const JOINING = 'It has not finished joining. If "ostraka cluster join" has ended, repeat it.';
+const LEAVING = 'It is being retired or replaced. If that command has ended, repeat it.';
+
 export function hostReports({ list, states }: Hosts): HostReport[] {
-  return presentHosts(list).map(({ id, name, host, state, code, disks }) => {
+  return presentHosts(list).map(({ id, name, host, state, code, disks, joining }) => {
     const own = states.get(id);
     const unknown = disks.map((path) => ({ path, state: 'unknown', size_bytes: null, used_bytes: null }));
     return {
       ...{ name, address: host, online: own !== undefined, leaving: state === 'leaving', code },
       health: own?.health ?? 'unknown',
       disks: own === undefined || own.disks.length === 0 ? unknown : own.disks,
-      problems: own?.problems ?? [],
+      problems: [...(own?.problems ?? []), ...(state === 'leaving' ? [LEAVING] : joining === true ? [JOINING] : [])],
     };
   });
 }

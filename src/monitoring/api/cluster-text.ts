@@ -9,10 +9,16 @@ export function missingText({ node, partition, reason }: Missing): string {
 }
 
 /** Returns a sentence for everything that is wrong. */
-export function clusterProblems({ offline_nodes: offline, full_nodes: full, partitions }: ClusterStatus): string[] {
+export function clusterProblems({
+  offline_nodes: offline,
+  full_nodes: full,
+  host_problems: hosts = [],
+  partitions,
+}: ClusterStatus): string[] {
   return [
     ...offline.map((node) => `Node "${node}" is offline.`),
     ...full.map((node) => `The system disk of node "${node}" is full or read-only.`),
+    ...hosts.map(({ host, message }) => `Host "${host}": ${message}`),
     ...partitions.flatMap(({ pool, lagging_nodes: lagging }) => lagging.map((node) => `${pool}: The replica on node "${node}" is behind.`)),
     ...partitions.flatMap(({ pool, error, problems }) =>
       error === null ? problems.map(({ message }) => `${pool}: ${message}`) : [`${pool} gave no answer: ${error}.`],

@@ -16,6 +16,10 @@ export const clusterStatusSchema = v.object({
   health: about('The worst health of any partition. It is `failing` if one gave no answer.', poolHealthSchema),
   offline_nodes: about('Each of these makes the health at least `degraded`.', v.array(text)),
   full_nodes: about('Their system disks are full or read-only. Each makes the health at least `degraded`.', v.array(text)),
+  host_problems: about(
+    'What is wrong with the hosts that `cluster create` and `cluster join` have set up. Each makes the health at least `degraded`.',
+    v.optional(v.array(v.object({ host: text, message: text }))),
+  ),
   partitions: v.array(
     v.object({
       partition: count,

@@ -2,8 +2,10 @@
 import { ControlClient } from '../../admin/socket/control-client.js';
 import { limitWait } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { Peers } from '../../cluster/peers/peers.js';
+import { findHosts, hostReports } from '../../cluster/registry/hosts.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
 import { holderReports } from '../../cluster/registry/report.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
@@ -31,9 +33,14 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
   }
 }
 
-export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
+export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
   const { registry } = view;
   const { config, nodes, alive } = registry;
+  // Without etcd, no partition answers either.
+  const known = view.failure === undefined ? await findHosts(kv) : undefined;
+  const hosts = known === undefined ? [] : hostReports(known);
+  // A partition learns only by reading that a store has lost shards.
+  const failing = hosts.filter(({ health }) => health === 'failing').length;
   /** The names of the backups that copy all of a partition. */
   const backupsOf = new Map<number, string[]>();
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
@@ -52,7 +59,7 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
         health,
         error: null,
         problems: problems.slice(0, PROBLEMS_MAX),
-        disks_may_fail,
+        disks_may_fail: disks_may_fail && Math.max(Math.min(0, disks_may_fail), disks_may_fail - failing),
         used_bytes,
         dedup_saved_bytes: dedup?.saved_bytes ?? null,
         objects,
@@ -82,13 +89,18 @@ export async function clusterStatus(view: WatchedCluster, peers: Peers): Promise
   });
   const offline = [...nodes.keys()].filter((node) => !alive.has(node));
   const full = [...nodes.keys()].filter((node) => alive.get(node)?.full === true);
-  const impaired = [...offline, ...full, ...partitions.flatMap((each) => each.lagging_nodes)];
+  const hostProblems = hosts.flatMap(({ name: host, online, problems }) =>
+    (online ? problems : ['It is offline.', ...problems]).slice(0, PROBLEMS_MAX).map((message) => ({ host, message })),
+  );
+  const impaired = [...offline, ...full, ...hostProblems, ...partitions.flatMap((each) => each.lagging_nodes)];
   const found = [...partitions.map(({ health, error }) => (error === null ? health : 'failing')), ...impaired.map(() => 'degraded')];
+  if (failing > 0) found.push('endangered');
   return {
     cluster: config.name,
     health: WORST_FIRST.find((each) => found.includes(each)) ?? 'good',
     offline_nodes: offline,
     full_nodes: full,
+    ...(known && { host_problems: hostProblems }),
     partitions,
   };
 }

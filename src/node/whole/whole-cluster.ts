@@ -63,7 +63,7 @@ export class WholeClusterService implements WholeCluster {
   }
 
   status(): Promise<ClusterStatus> {
-    return clusterStatus(this.options.view, this.options.peers);
+    return clusterStatus(this.options.kv, this.options.view, this.options.peers);
   }
 
   async audit({ partition, filter, from }: ClusterAuditRequest): Promise<ClusterAudit> {

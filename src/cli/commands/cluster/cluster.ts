@@ -124,6 +124,7 @@ const join = command('join', 'make this machine a node of a cluster, and start i
     },
     ...STORE_OPTIONS,
     '--replace <HOST>': 'with an invitation: take the place of this dead host, and rebuild its data',
+    '--force': { about: 'replace a store although it may have the only copy of some data', conflicts: ['etcd'] },
     '--zone <LABEL>': 'the zone in which the machine stands',
     '--remember-key-file': REMEMBER_HELP,
     '--no-start': 'do not start the node',

@@ -7,7 +7,7 @@ import { exists } from '../../../base/owned-files.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
 import { ownUid } from '../../../config/folders.js';
 import type { Connection } from '../../../hosts/connection.js';
-import { knownHosts, logOf, readHost, storePool, type Host } from '../../../hosts/host.js';
+import { knownHosts, logOf, readHost, refuseRemoved, storePool, type Host } from '../../../hosts/host.js';
 import { STALLED_MS } from '../../../hosts/limits.js';
 import { findProcess, signalProcess, startProcess, stopProcess } from '../../../hosts/processes.js';
 import { KEEPER } from '../../../process/launch.js';
@@ -78,7 +78,7 @@ of its hosts run.`,
 }).action(async ({ context, folders, output, pool }, { wait = true, newEtcd }) => {
   const host = await readHost(folders, pool);
   const known = await knownHosts(host);
-  (await import('../../../hosts/supervisor.js')).refuseRemoved(host, known);
+  refuseRemoved(host, known);
   if (known === undefined && host.plan === undefined)
     refuse('EINVAL', 'this host has not finished joining', 'Repeat "ostraka cluster join".');
   if (newEtcd && known !== undefined)

@@ -156,7 +156,7 @@ expires, and then controls the cluster.`,
 export async function joinInvited(
   session: Session,
   file: string,
-  given: HostOptions & { readonly replace: string | undefined },
+  given: HostOptions & { readonly replace: string | undefined; readonly force: true | undefined },
 ): Promise<void> {
   const { folders, output, pool: name } = session;
   const wanted = await wantedHost(name, given);
@@ -167,7 +167,8 @@ export async function joinInvited(
   const [isService, serves, list] = await withConnection(session, host, async (connection): Promise<[boolean, boolean, HostList]> => {
     await enlist(connection, store, given.replace);
     const started = await startHost(session, host);
-    return [started, await completeJoin(connection, (texts) => warnings.push(...texts)), (await connection.hosts()).list];
+    const joining = { warn: (texts: readonly string[]) => warnings.push(...texts), force: given.force === true };
+    return [started, await completeJoin(connection, joining), (await connection.hosts()).list];
   });
   await beginAction(session, serves ? name : storePool(name), 'cluster-join', { node: host.name, replaces: given.replace })('ok');
   const hosts = activeHosts(list).length;

@@ -3,7 +3,9 @@ import { requestStatus } from '../../../admin/client/pool-status.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
 import type { ClusterReport, EtcdReport, HostReport, PartitionReport } from '../../../cluster/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
+import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../config/pool-definition.js';
+import { findHost, knownHosts, refuseRemoved } from '../../../hosts/host.js';
 import type { PoolHealth, StatusReport } from '../../../monitoring/api/status-report.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
@@ -15,8 +17,6 @@ import { formatSize, present } from '../../shared/values.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { etcdSettingsOf, withEtcd, KNOWN_ETCD, findCluster, type FoundCluster } from './etcd-options.js';
 
-import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
-
 export const status = remoteCommand('status', "show a cluster's disks, nodes, leaders, replicas and health", {
   takes: {
     '<NAME>': 'the cluster',
@@ -27,6 +27,8 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
 }).action(async ({ context, folders, output, pool, remote, send }, { check = false, ...given }) => {
   // With --endpoint, this refuses the other options for etcd.
   etcdSettingsOf(given);
+  const host = remote ? undefined : await findHost(folders, pool);
+  if (host !== undefined) refuseRemoved(host, await knownHosts(host));
   const target = remote ? undefined : await findCluster(folders, pool, given);
   const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
   const partitions = await Promise.all(

@@ -403,7 +403,7 @@ async function printClusterReport(
     );
     return;
   }
-  output.line(`Run "ostraka cluster join ${name}" again on every node.`);
+  output.line(`Run "ostraka cluster join ${name}" again on every node. A host that runs does so by itself.`);
   output.warning(
     'the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".',
   );
