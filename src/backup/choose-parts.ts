@@ -68,10 +68,7 @@ async function sourceOf(open: OpenPart, partition: number, point: PointReport): 
   return { partition, point, carried, record: carried.cluster };
 }
 
-/**
- * Returns the point of a partition that goes with `anchor`, or undefined if it has none. An address may also hold the points of a cluster
- * that this one has replaced, so the nearest point tells which pool counts.
- */
+/** Returns the point of a partition that goes with `anchor`, or undefined if the same cluster has made none. */
 async function matching(
   open: OpenPart,
   partition: number,
@@ -82,10 +79,15 @@ async function matching(
   const distance = (each: PointReport): number => Math.abs(each.at - anchor.point.at);
   // A run reaches the partitions in their order, which decides between two points that are equally near.
   const points = (await pointsOfPart(open, partition)).filter((each) => each.at <= at);
-  const [nearest] = (partition > anchor.partition ? points.toReversed() : points).sort((a, b) => distance(a) - distance(b));
-  if (nearest === undefined) return undefined;
-  const choice = point === undefined ? { at, source: nearest.pool ?? undefined } : { point: nearest.point };
-  return sourceOf(open, partition, await withPart(open, partition, (destination) => choosePoint(destination, choice)));
+  const tried = new Set<PointReport['pool']>();
+  for (const nearest of (partition > anchor.partition ? points.toReversed() : points).sort((a, b) => distance(a) - distance(b))) {
+    if (tried.has(nearest.pool)) continue;
+    tried.add(nearest.pool);
+    const choice = point === undefined ? { at, source: nearest.pool ?? undefined } : { point: nearest.point };
+    const source = await sourceOf(open, partition, await withPart(open, partition, (destination) => choosePoint(destination, choice)));
+    if (source.record.id === anchor.record.id) return source;
+  }
+  return undefined;
 }
 
 const namesOf = ({ record }: Source): string[] => [...record.buckets.map(({ name }) => name), ...record.elsewhere];

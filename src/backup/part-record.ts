@@ -16,6 +16,8 @@ export const ownedSchema = v.array(v.object({ name: text, spans: spansSchema }))
 export type Owned = Infer<typeof ownedSchema>;
 
 export const partRecordSchema = v.object({
+  /** That of partition 0. An address may also hold the points of a cluster that this one has replaced. */
+  id: text,
   partition: count,
   partitions: count,
   /** Each path leads from the root of the partition. Without `spans`, the point has all keys. */
@@ -64,7 +66,13 @@ export async function partRecordOf(site: Site, cluster: SiteCluster, state: Save
     const path = directory === ROOT_INO ? [] : entry && (await paths.pathOf(entry));
     if (path !== undefined) buckets.push({ name, path: [...path], spans: owned.find((each) => each.name === name)?.spans });
   }
-  return { partition: cluster.partition, partitions: cluster.partitions(), buckets, elsewhere: await cluster.otherBuckets() };
+  return {
+    id: await cluster.id(),
+    partition: cluster.partition,
+    partitions: cluster.partitions(),
+    buckets,
+    elsewhere: await cluster.otherBuckets(),
+  };
 }
 
 /** Returns a sentence for each bucket at, above or below a path of which the point has only some keys. */

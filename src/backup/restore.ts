@@ -50,6 +50,8 @@ async function receive(site: Site, download: Download, at: number, options: Rest
   const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
     explainFailure(site, options.into, thrown),
   );
+  // A backup does not hold the writers of objects.
+  if (!planner.isCopy) await site.pool.namespace.ownerQuotas.recountUsers();
   return {
     ...incompleteOf(options.into, [download.outgoing.missing, await site.mirrors.knownMissing(into)], download.damaged),
     into: shown(options.into),

@@ -1,7 +1,7 @@
 /** Gives a pool the classes, targets and owners' quotas of a point. What the pool has defined itself stays, so this can be repeated. */
 import { asOperatingError, refuse } from '../base/errors.js';
 import { formatCode } from '../base/values/code.js';
-import { isOwnerId } from '../index/schema/quota-row.js';
+import { isOwnerId, type OwnerId } from '../index/schema/quota-row.js';
 import type { TreeSettings } from '../namespace/api/restore-plan.js';
 import type { Carried } from './carried-definitions.js';
 import type { Site } from './site.js';
@@ -11,6 +11,7 @@ type CarriedTarget = Carried['targets'][number];
 /** It makes the checks of the operator's commands. Its methods throw an OperatingError. */
 export interface Definer {
   defineClass(wanted: Carried['classes'][number]): Promise<void>;
+  setOwnerQuota(owner: OwnerId, limits: { readonly bytesMax: number | null; readonly inodesMax: number | null }): Promise<void>;
   /** @param access as JSON */
   addTarget(name: string, access: string, settings: Pick<CarriedTarget, 'buckets' | 'backlogMax'>): Promise<void>;
 }
@@ -51,12 +52,12 @@ export class RestoredDefinitions {
   }
 
   async ownerQuotas(strangers: readonly string[]): Promise<void> {
-    const { ownerQuotas, metadataStore } = this.site.pool.namespace;
+    const { metadataStore } = this.site.pool.namespace;
     const others = new Set(strangers.map((name) => `user:${name}`));
     for (const [owner, bytesMax, inodesMax] of this.carried.ownerQuotas)
       if (others.has(owner)) this.note(`The quota of ${owner} is left out, because this pool has its own user of that name.`);
       else if (isOwnerId(owner) && !metadataStore.ownerQuotas.rows.has(owner))
-        await ownerQuotas.set(owner, { bytesMax, inodesMax }).catch(this.#leftOut(`The quota of ${owner}`));
+        await this.definer.setOwnerQuota(owner, { bytesMax, inodesMax }).catch(this.#leftOut(`The quota of ${owner}`));
   }
 
   /**

@@ -14,6 +14,8 @@ import type { Meter } from './meter.js';
 /** The cluster of which the pool is a partition. */
 export interface SiteCluster {
   readonly partition: number;
+  /** Returns the id of partition 0, which tells one cluster from another. */
+  id(): Promise<string>;
   partitions(): number;
   /** Returns the names of the buckets in the other partitions that answer. */
   otherBuckets(): Promise<string[]>;

@@ -113,6 +113,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const environment = await partitionEnvironment({ folders, definition, kv, leadership, keys, log, workingFailed, whenFull, logBytesMax });
   const socketOf = (service: string): string => serviceSocket(folders, pool, service);
   const front = new PartitionFront({
+    cluster: name,
     leadership,
     kv,
     peers,

@@ -41,7 +41,13 @@ class Cluster {
     const cluster = new Cluster(world, await world.start('vault'));
     for (const partition of [0, 1, 2]) {
       const machine = await world.start(`p${partition}`);
-      const view = { partition, partitions: () => 3, otherBuckets: async () => ['box'], mapRevision: async () => 0 };
+      const view = {
+        id: async () => 'first',
+        partition,
+        partitions: () => 3,
+        otherBuckets: async () => ['box'],
+        mapRevision: async () => 0,
+      };
       Object.assign(machine.site, { cluster: view });
       const { objects } = machine.pool.namespace;
       const bucket = await objects.buckets.create({
@@ -170,5 +176,24 @@ void t.test('other files, a part of the tree, and an interrupted restore', async
   await cluster.restore(fresh, { path: ['box', 'k2'], into: ['k'] });
   t.match((await names('k')).join(), /k2/);
   await t.rejects(cluster.restore(fresh, { path: ['box', 'none'], into: ['none'] }), { code: 'ENOENT' });
+  await checkRows(fresh.pool.index);
+});
+
+void t.test("a restore leaves out the points of another cluster, and charges a bucket's owner", async (t) => {
+  const cluster = await Cluster.create(t);
+  const [first, , last] = cluster.machines as [Machine, Machine, Machine];
+  const { objects, ownerQuotas } = first.pool.namespace;
+  await objects.buckets.setOwner(must(objects.buckets.get('box'), 'it exists'), 'ann');
+  await ownerQuotas.set('user:ann', { bytesMax: 1e6 });
+  await cluster.copy(layoutOf(['k', 2]), [2]);
+  const other = { id: async () => 'second', partitions: () => 2 };
+  for (const { site } of cluster.machines) if (site !== last.site) Object.assign(site.cluster as object, other);
+  await cluster.copy(layoutOf(['k', 1]), [0, 1]);
+  await cluster.copy(layoutOf(['k', 2]), [2]);
+  const fresh = await cluster.world.start('fresh');
+  await cluster.restore(fresh);
+  t.same(await versionsIn(fresh), expected(ownerIn(layoutOf(['k', 1]))));
+  await fresh.pool.namespace.ownerQuotas.settled();
+  t.ok((fresh.pool.namespace.metadataStore.ownerQuotas.rows.get('user:ann')?.usedBytes ?? 0) > 0);
   await checkRows(fresh.pool.index);
 });

@@ -201,6 +201,7 @@ export function definerOf({ site, pool }: Machine): Definer {
   const targets = new TargetService({ pool: site.pool, clock: site.clock, random: site.random, log: site.log, region: () => '' });
   return {
     defineClass: async (wanted) => void (await pool.namespace.classes.define(wanted)),
+    setOwnerQuota: (owner, limits) => pool.namespace.ownerQuotas.set(owner, limits),
     addTarget: (name, json, settings) => targets.add(name, parseAccess(json), settings, false),
   };
 }

@@ -104,6 +104,7 @@ export interface WholeCluster extends ReceiverStore {
 /** The rest of a cluster, as one partition sees it. */
 export interface RestOfCluster {
   readonly partition: number;
+  partitions(): number;
   readonly ranges: Pick<BucketRanges, 'status' | 'move' | 'split' | 'membersOf' | 'uploadTotals'>;
   /** Has another partition answer a request by itself. */
   ask(partition: number, request: Readonly<Record<string, unknown>> & { readonly verb: string }): Promise<unknown>;

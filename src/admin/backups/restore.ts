@@ -5,13 +5,10 @@ import { asOperatingError, orElse, refuse } from '../../base/errors.js';
 import type { OpenPart } from '../../backup/choose-parts.js';
 import { normaliseDestination } from '../../backup/open-destination.js';
 import type { ReceiveResult } from '../../backup/results.js';
-import type { Definer } from '../../backup/restored-definitions.js';
-import { checkDefinition } from '../../pool/members/class-disks.js';
-import { parseAccess } from '../../targets/access.js';
-import { membersOf } from '../api/members.js';
 import { operation } from '../api/operation.js';
 import { refuseForeignBucket } from '../api/paths.js';
 import { SECONDS_MAX } from '../limits.js';
+import { definerOf } from './definer.js';
 import { TransferTask } from './transfer-task.js';
 import { address, credentials, directoryScope, key, limit, namesOf, off, path, transfer } from './fields.js';
 
@@ -41,23 +38,13 @@ export const restoreOperations = [
       const backup = name === undefined ? undefined : await backups.definitions.get(name);
       const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
       const own = backup !== undefined && request.source === undefined && { source: backups.site.id, lastState: backup.lastState };
-      const definer: Definer = {
-        defineClass: async (wanted) => {
-          const [members, { classes }] = [membersOf(host.pool, 'storage classes cannot be changed'), host.pool.namespace];
-          await members.exclusively(async () => {
-            checkDefinition(classes.defined, wanted, members.membership.members);
-            await members.defineClass(wanted);
-          });
-        },
-        addTarget: (destination, json, settings) => host.targets.add(destination, parseAccess(json), settings, false),
-      };
       const options = {
         ...request,
         ...own,
         into: namesOf(request.into),
         path: namesOf(request.path),
         exact: request.exact === true,
-        definer,
+        definer: definerOf(host),
       };
       await refuseForeignBucket(host, options.into);
       const [{ restore, restoreCluster }, { pointsOfPart }] = await Promise.all([

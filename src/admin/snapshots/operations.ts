@@ -77,12 +77,12 @@ export const snapshotOperations = [
     changes: false,
     request: { time: about('When that snapshot was taken.', count) },
     answer: v.object({
-      scheduled: about("The schedule's snapshot of the same hour.", v.nullable(text)),
+      scheduled: about("The schedule's snapshot of the same hour.", v.nullable(snapshotReportSchema)),
       existed: about('False if this pool was created later.', flag),
     }),
-    async run({ pool: { namespace } }, { time }) {
-      const { btime } = await namespace.getattr(ROOT_INO);
-      return { scheduled: scheduledAt([...namespace.snapshots.all()], time)?.name ?? null, existed: (btime?.seconds ?? 0) <= time };
+    async run({ pool }, { time }) {
+      const [{ btime }, found] = [await pool.namespace.getattr(ROOT_INO), scheduledAt(pool.namespace.snapshots.all(), time)];
+      return { scheduled: found === undefined ? null : snapshotReport(found, pool), existed: (btime?.seconds ?? 0) <= time };
     },
   }),
   operation({

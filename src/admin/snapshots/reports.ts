@@ -48,7 +48,19 @@ export type RestoreFailure = Infer<typeof restoreFailureSchema>;
 /** Something that a restore has left out on purpose. */
 export const restoreOmissionSchema = v.object({
   ...restoreFailureSchema.entries,
-  kind: v.picklist(['permissions', 's3-acl', 'lock', 'bucket', 'bucket-setting', 'version', 'quota', 'storage-class', 'not-in-snapshot']),
+  kind: v.picklist([
+    'permissions',
+    's3-acl',
+    'lock',
+    'bucket',
+    'bucket-setting',
+    'version',
+    'quota',
+    'storage-class',
+    'path',
+    'part',
+    'not-in-snapshot',
+  ]),
 });
 export type RestoreOmission = Infer<typeof restoreOmissionSchema>;
 

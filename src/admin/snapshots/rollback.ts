@@ -65,6 +65,7 @@ export function rollbackTask(host: Host, request: Parsed<typeof rollbackFields>)
     try {
       const totals = await rollbacks.run(snapshot, top, {
         presentName,
+        moved: host.cluster?.movedBuckets(),
         onPresent: ({ name }) => (task.state = { ...task.state, present: name }),
         onProgress: (progress) => {
           task.state = { ...task.state, ...progress };

@@ -8,7 +8,6 @@ import type { Difference, RestoreProgress, Snapshot } from '../../namespace/api/
 import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { refuseForeignBucket } from '../api/paths.js';
 import {
   snapshotReport,
   type DeletionState,
@@ -75,7 +74,6 @@ export function restoreTask(
   const none = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
   return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(host.clock, none, async (task) => {
     try {
-      if (path.join('/') !== to.join('/')) await refuseForeignBucket(host, to);
       task.state = await host.pool.namespace.snapshots.restore(snapshot, storedPath(path, escaped), storedPath(to, escaped), {
         onProgress: (progress) => {
           task.state = progress;

@@ -19,13 +19,15 @@ export function movedBuckets(
   bucketIn: (partition: number, name: string) => Promise<Bucket | undefined>,
 ): MovedBuckets {
   const { parts, layouts, call, clock, partition } = context;
-  const live = new Map<string, Bucket>();
   const write = async (to: number, bucket: Bucket, key: string, object: SavedObject): Promise<boolean> => {
     const { options } = object;
     const present = await call(to, 'head', { bucket, key, version: undefined });
     if (present?.etag === options.etag && isDeepStrictEqual(withoutAcl(present.metadata), withoutAcl(options.metadata))) return false;
     if (object.isPrivate)
-      refuse('EPERM', 'it was private in the mount, which it cannot be in a bucket that has moved; give --to or --old-permissions');
+      refuse(
+        'EPERM',
+        'it was private in the mount, which it cannot be in a bucket that has moved; give --old-permissions, or --to with a directory',
+      );
     const draft = await draftOf(parts, object);
     try {
       const own = to === partition ? parts.objects.buckets.get(bucket.name) : undefined;
@@ -45,21 +47,14 @@ export function movedBuckets(
     }
   };
   return {
-    async has({ name, createdSeconds }) {
+    async find(name) {
       const layout = (await layouts.find(name))?.layout;
-      if (layout === undefined || (!isSplit(layout) && layout.primary === partition)) return false;
+      if (layout === undefined || (!isSplit(layout) && layout.primary === partition)) return undefined;
       const bucket = parts.objects.buckets.get(name) ?? (await bucketIn(layout.primary, name));
-      if (bucket?.createdSeconds !== createdSeconds)
-        refuse(
-          'EEXIST',
-          `the name "${name}" now belongs to another bucket, in partition ${layout.primary}`,
-          'Restore the files to another path with --to.',
-        );
-      live.set(name, bucket);
-      return true;
+      return bucket ?? refuse('EEXIST', `the bucket "${name}" is being created or deleted in partition ${layout.primary}`);
     },
-    async put(saved, key, object) {
-      const [bucket, endMs] = [live.get(saved.name) ?? saved, clock.monotonicMs() + KEY_WAIT_MS];
+    async put(bucket, key, object) {
+      const endMs = clock.monotonicMs() + KEY_WAIT_MS;
       for (let failures = 1; ; failures++)
         try {
           return await write(rangeOf((await layouts.read(bucket.name)).layout, toBytes(key)).partition, bucket, key, object);

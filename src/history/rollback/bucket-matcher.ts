@@ -41,6 +41,8 @@ function forPath(thrown: unknown): never {
 export class BucketMatcher {
   /** By their directories. The limits of a pool's buckets bound them. */
   readonly #saved = new Map<Ino, Bucket>();
+  /** The directories of those that are now in another partition. */
+  readonly away = new Set<Ino>();
   readonly #savedByName = new Map<string, Bucket>();
 
   /** @param top the path of the directory that is rolled back */
@@ -78,6 +80,7 @@ export class BucketMatcher {
     for await (const bucket of tableRows(run.state, 'bucket', run.parts.clock)) {
       this.#saved.set(bucket.directory, bucket);
       this.#savedByName.set(bucket.name, bucket);
+      if (run.parts.buckets.get(bucket.name) === undefined && (await run.options.moved?.find(bucket.name))) this.away.add(bucket.directory);
     }
     for await (const { prefix, ...bucket } of this.#overlapping()) {
       if (bucket.live.versioning !== undefined) await this.histories.unwind(bucket, prefix);

@@ -19,7 +19,7 @@ import { EntryEditor, type Surroundings } from './entry-editor.js';
 import { InodeMatcher } from './inode-matcher.js';
 import { KeyHistories } from './key-histories.js';
 import { ancestors, RollbackRun, type RollbackParts } from './rollback-run.js';
-import { OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
+import { NOT_ROLLED_BACK, OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
 
 type PoolRollbacksOptions = RollbackParts & { readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'> };
 
@@ -105,6 +105,7 @@ async function findTop(run: RollbackRun, { inodes, histories, buckets }: Matcher
     outer = within(run, buckets, pair, outer);
     const path = [...pair.path, name];
     const source = await run.source(must(await run.state.dirent(pair.source.ino, name), 'the path was checked').ino);
+    if (buckets.away.has(source.ino)) refuse('EINVAL', NOT_ROLLED_BACK);
     const found = await run.parts.metadataStore.dirent(pair.ino, name);
     if (found !== undefined && found.type !== S_IFDIR) refuse('ENOTDIR', 'a file is in the place of the directory');
     const ino: Ino = found?.ino ?? (await editor.makeDirectory(source, { ...outer, parent: pair.ino, name, path, oldParent: pair.source }));

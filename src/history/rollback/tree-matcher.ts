@@ -35,6 +35,9 @@ export interface Pair {
   readonly path: Path;
 }
 
+export const NOT_ROLLED_BACK =
+  'the bucket is not rolled back, because its keys are or were in another partition; "ostraka snapshot restore" brings them back';
+
 export const OUTSIDE_BUCKETS: Surroundings = { hadKeys: false, versions: 'none', bucket: undefined };
 
 /** Returns what holds for the entries of a directory. */
@@ -152,8 +155,9 @@ export class TreeMatcher {
   /** The directory is reported in the second pass, which reaches it once. */
   #spare({ path }: Place, row: InodeRow | undefined): false {
     const isMirror = row !== undefined && this.run.parts.metadataStore.mirrors.get(row.ino) !== undefined;
-    const kind = isMirror ? 'a mirror, which only its sender changes' : 'a bucket whose keys are or were in another partition';
-    if (!this.#isFirstPass) this.run.omit(path, 'path', `the directory is ${kind}`);
+    if (this.#isFirstPass) return false;
+    if (isMirror) this.run.omit(path, 'path', 'the directory is a mirror, which only its sender changes');
+    else this.run.fail(path, NOT_ROLLED_BACK);
     return false;
   }
 
@@ -198,7 +202,7 @@ export class TreeMatcher {
 
   async #entry(source: InodeRow, place: Place, isWhole: boolean): Promise<void> {
     const row = await this.#row(place);
-    if (this.#isSpared(row)) {
+    if (this.#isSpared(row) || this.matchers.buckets.away.has(source.ino)) {
       this.#spare(place, row);
       if (this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
     } else if (!isDirectory(source.mode)) await this.#file(source, place, row);

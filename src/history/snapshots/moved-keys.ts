@@ -2,6 +2,7 @@
  * Restores the keys of a bucket that has been split or moved to another partition since the snapshot. Each key is written to its present
  * owner as a new object, which shares the data of the snapshot.
  */
+import { must } from '../../base/assert.js';
 import { refuse } from '../../base/errors.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
@@ -10,7 +11,6 @@ import { decodeObject, objectKey, parseEtag } from '../../index/schema/object-ro
 import { hasLock } from '../../namespace/api/locks.js';
 import { isDirectory, isRegular } from '../../namespace/api/modes.js';
 import { ACL_ENTRY, type Bucket } from '../../namespace/api/object-store.js';
-import type { MovedBuckets } from '../../namespace/api/snapshots.js';
 import { admitsEveryone } from '../../namespace/tree/private-paths.js';
 import { summaryOf } from '../../objects/key-lookup.js';
 import { keyAt } from '../../objects/key-places.js';
@@ -23,20 +23,19 @@ export class MovedKeys {
   constructor(
     private readonly run: RestoreRun,
     private readonly paths: StatePaths,
-    private readonly moved: MovedBuckets,
     private readonly bucket: Bucket,
     /** The number of names on the path of the bucket's directory. */
     private readonly depth: number,
   ) {}
 
-  /** @param above the directories from that of the bucket down to the parent of `source` */
-  async restore(source: InodeRow, path: Path, above: readonly InodeRow[]): Promise<void> {
+  /** @param rows the inodes from the directory of the snapshot's bucket down to the source */
+  async restore(rows: readonly InodeRow[], path: Path): Promise<void> {
     const { run, bucket } = this;
-    if (bucket.versioning !== undefined)
+    if (run.inPlace && bucket.versioning !== undefined)
       run.omit(path, 'version', `the bucket "${bucket.name}" has moved, so its deleted older versions are left out`);
     let isPrivate = false;
-    for (const row of above.slice(1)) isPrivate ||= !(await admitsEveryone(run.state, row));
-    await this.#below(source, path, isPrivate);
+    for (const row of rows.slice(1)) isPrivate ||= isDirectory(row.mode) && !(await admitsEveryone(run.state, row));
+    await this.#below(must(rows.at(-1), 'the bucket has a directory'), path, isPrivate);
   }
 
   async #below(row: InodeRow, path: Path, isInPrivate: boolean): Promise<void> {
@@ -67,7 +66,7 @@ export class MovedKeys {
     const size = isRegular(row.mode) ? row.size : 0;
     const [metadata, stored] = [new Map(await readMetadata(state, row)), await state.get(objectKey(row.ino))];
     const dropsAcl = options.oldPermissions !== true && metadata.delete(ACL_ENTRY);
-    const isWritten = await this.moved.put(bucket, key, {
+    const isWritten = await must(options.moved, 'it has found the bucket').put(bucket, key, {
       ...{ size, isPrivate: isPrivate && options.oldPermissions !== true, extents: () => this.#extents(row, size) },
       storageClass: classOf(row),
       options: {

@@ -13,7 +13,7 @@ import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
 import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
 import { checkWritablePath } from '../../namespace/tree/mirror-directories.js';
-import { ACL_ENTRY } from '../../namespace/api/object-store.js';
+import { ACL_ENTRY, type Bucket } from '../../namespace/api/object-store.js';
 import type { RestoreOptions, RestoreProgress, Snapshot } from '../../namespace/api/snapshots.js';
 import { LINKS_MAX } from '../../namespace/limits.js';
 import { RESTORED_LINKS_MAX } from '../limits.js';
@@ -81,7 +81,7 @@ export class Restore {
     await this.#buckets.load();
     const sources = await this.#walk(from);
     const source = must(sources.at(-1), 'a walk begins at the root');
-    if (await this.#restoreMoved(sources, from)) return { ...run.progress };
+    if (await (run.inPlace ? this.#restoreMoved(sources, from) : this.#copyToMoved(sources))) return { ...run.progress };
     await checkWritablePath(this.parts.metadataStore, to);
     if (to.length === 0 && !isDirectory(source.mode)) refuse('ENOTDIR', "a file cannot replace the pool's root directory");
     if (!run.snapshot.full && this.parts.metadataStore.features.has('s3'))
@@ -98,13 +98,47 @@ export class Restore {
     return { ...run.progress };
   }
 
-  /** Returns false unless the path lies in a bucket that has moved. @param rows the inodes at the end of the path */
+  /** Returns the bucket that a path lay in, with the inodes from its directory down. @param rows the inodes at the end of the path */
+  #savedBucket(rows: readonly InodeRow[]): { saved: Bucket; within: readonly InodeRow[] } | undefined {
+    const at = rows.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined);
+    const saved = this.#buckets.savedAt(rows[at]?.ino ?? 0);
+    return saved && { saved, within: rows.slice(at) };
+  }
+
+  /** Returns false unless the files return into a bucket that has moved. */
   async #restoreMoved(rows: readonly InodeRow[], path: Path): Promise<boolean> {
-    const run = this.#run;
-    const [{ moved }, at] = [run.options, rows.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined)];
-    const [saved, source] = [this.#buckets.savedAt(rows[at]?.ino ?? 0), rows.at(-1)];
-    if (!run.inPlace || saved === undefined || source === undefined || moved === undefined || !(await moved.has(saved))) return false;
-    await new MovedKeys(run, this.#paths, moved, saved, path.length - (rows.length - 1 - at)).restore(source, path, rows.slice(at, -1));
+    const [run, found] = [this.#run, this.#savedBucket(rows)];
+    const live = found && (await run.options.moved?.find(found.saved.name));
+    if (found === undefined || live === undefined) return false;
+    const { name, createdSeconds, owner } = found.saved;
+    if (!run.inPlace) {
+      // The other partitions write their keys into the same bucket.
+      if (this.parts.buckets.get(this.paths.to[0] ?? '') === undefined)
+        run.omit(path, 'part', `the bucket "${name}" is split or has moved, so this copy has only the keys that one partition had`);
+      return false;
+    }
+    // The restore of another partition may just have brought a deleted bucket back.
+    if (live.createdSeconds !== createdSeconds && live.owner !== owner)
+      refuse('EEXIST', `the name "${name}" now belongs to a bucket of another owner`, 'Restore the files into a new bucket with --to.');
+    await new MovedKeys(run, this.#paths, live, path.length - found.within.length + 1).restore(found.within, path);
+    return true;
+  }
+
+  /** Returns false unless the copy goes into a bucket that is split or in another partition. */
+  async #copyToMoved(rows: readonly InodeRow[]): Promise<boolean> {
+    const [run, { to }, found] = [this.#run, this.paths, this.#savedBucket(rows)];
+    const [name = ''] = to;
+    const live = name === '' ? undefined : await run.options.moved?.find(name);
+    const entry = live && (await this.parts.metadataStore.dirent(ROOT_INO, name));
+    if (live === undefined || (entry !== undefined && entry.ino !== this.parts.buckets.get(name)?.directory))
+      return this.#restoreMoved(rows, this.paths.from);
+    if (found === undefined)
+      refuse(
+        'EXDEV',
+        `the bucket "${name}" is split or in another partition, so it takes only the keys of a bucket`,
+        'Choose another directory.',
+      );
+    await new MovedKeys(run, this.#paths, live, 1).restore(found.within, to);
     return true;
   }
 

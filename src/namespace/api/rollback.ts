@@ -1,5 +1,5 @@
 /** The interface for returning a tree to a snapshot. Paths are lists of names from the pool's root, with one character for each byte. */
-import type { Omission, Snapshot } from './snapshots.js';
+import type { MovedBuckets, Omission, Snapshot } from './snapshots.js';
 
 export interface RollbackProgress {
   /** The files, directories and older versions that were put back, or that got their attributes back. */
@@ -16,6 +16,7 @@ export interface RollbackProgress {
 }
 
 export interface RollbackOptions {
+  readonly moved?: MovedBuckets | undefined;
   /** The name for the snapshot of the present. */
   readonly presentName: string;
   /** Is called once that snapshot is durable, and before anything changes. */

@@ -59,7 +59,17 @@ export interface RestoreProgress {
 export interface Omission {
   readonly path: readonly string[];
   readonly kind:
-    'permissions' | 's3-acl' | 'lock' | 'bucket' | 'bucket-setting' | 'version' | 'quota' | 'storage-class' | 'path' | 'not-in-snapshot';
+    | 'permissions'
+    | 's3-acl'
+    | 'lock'
+    | 'bucket'
+    | 'bucket-setting'
+    | 'version'
+    | 'quota'
+    | 'storage-class'
+    | 'path'
+    | 'part'
+    | 'not-in-snapshot';
   /** Says what is missing, and why. */
   readonly reason: string;
 }
@@ -76,10 +86,10 @@ export interface SavedObject {
 
 /** The buckets of a cluster that this partition does not have whole. */
 export interface MovedBuckets {
-  /** @throws OperatingError EEXIST if another bucket has the name now */
-  has(saved: Bucket): Promise<boolean>;
+  /** Returns the present bucket of this name, if it is split or in another partition. */
+  find(name: string): Promise<Bucket | undefined>;
   /** Returns false if the key has this object already. */
-  put(saved: Bucket, key: string, object: SavedObject): Promise<boolean>;
+  put(bucket: Bucket, key: string, object: SavedObject): Promise<boolean>;
 }
 
 export interface RestoreOptions {

@@ -69,6 +69,17 @@ export class OwnerQuotaKeeper {
     }).finally(() => this.resume());
   }
 
+  /** Counts the quotas of S3 users again, which charges them for the objects that have arrived without a writer. */
+  async recountUsers(): Promise<void> {
+    const { metadataStore, transact } = this.options;
+    for (const owner of [...metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:')))
+      await transact(async (change) => {
+        const quota = change.ownerQuotas.get(owner);
+        if (quota !== undefined)
+          change.ownerQuotas.put(owner, { ...quota, countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 });
+      }).finally(() => this.resume());
+  }
+
   /** Returns false if the owner has no quota. @throws OperatingError EROFS */
   async clear(owner: OwnerId): Promise<boolean> {
     const { metadataStore, transact } = this.options;

@@ -47,9 +47,12 @@ import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
 import { RangeService, type RangeServiceOptions } from '../../cluster/ranges/range-service.js';
 import { backupScopes } from '../../backup/definitions.js';
 import type { SiteCluster } from '../../backup/site.js';
+import { readPartition } from './read-partition.js';
 import { LenderStores } from './lender-stores.js';
 
 export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 'log'> {
+  /** The name of the cluster. */
+  readonly cluster: string;
   readonly leadership: Leadership;
   /** The master key of partition 0, if the cluster is encrypted. */
   readonly masterKey?: Uint8Array | undefined;
@@ -110,6 +113,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   #copied: CopiedAccounts | undefined;
   #stopPolling: Cancel | undefined;
   #stopFollowingUsage: Cancel | undefined;
+  #id: string | undefined;
   #calls: CallServer | undefined;
   #ranges: RangeService | undefined;
   #loans: CallServer | undefined;
@@ -309,6 +313,11 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   partitions(): number {
     return this.#options.peers.view.partitions;
+  }
+
+  async id(): Promise<string> {
+    const { kv, cluster } = this.#options;
+    return (this.#id ??= (await readPartition(kv, cluster, 0)).membership.poolId);
   }
 
   async otherBuckets(): Promise<string[]> {

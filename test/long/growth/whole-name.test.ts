@@ -102,11 +102,42 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     for (const Key of ['a', 'z']) await t.resolves(client.send(new s3.HeadObjectCommand({ Bucket: 'box', Key })));
   });
 
+  await t.test('a split bucket comes back whole, or the command fails', async (t) => {
+    const keys = ['dir/a', 'dir/z'];
+    const put = (Key: string, bytes = 1): Promise<unknown> =>
+      client.send(new s3.PutObjectCommand({ Bucket: 'gone', Key, Body: Buffer.alloc(bytes) }));
+    const keysOf = async (Bucket: string): Promise<unknown> =>
+      (await client.send(new s3.ListObjectsV2Command({ Bucket }))).Contents?.map(({ Key }) => Key);
+    for (const Bucket of ['gone', 'rescue']) await client.send(new s3.CreateBucketCommand({ Bucket }));
+    await ostraka('bucket', 'move', CLUSTER, 'gone', '--to', '0');
+    for (const key of keys) await put(key);
+    await ostraka('bucket', 'split', CLUSTER, 'gone', '--at', 'dir/m', '--to', '1');
+    await ostraka('snapshot', 'create', CLUSTER, 'split');
+    t.equal((await node.ostraka(['snapshot', 'restore', CLUSTER, 'split', '/gone', '--to', '/halves'], true)).code, 10);
+    await ostraka('snapshot', 'restore', CLUSTER, 'split', '/gone', '--to', '/rescue');
+    t.same(await keysOf('rescue'), keys);
+    await ostraka('quota', 'set', CLUSTER, '/gone/dir', '--bytes', '1K');
+    for (const key of keys) await t.rejects(put(key, 5000), { name: 'QuotaExceeded' });
+    await client.send(new s3.DeleteObjectsCommand({ Bucket: 'gone', Delete: { Objects: keys.map((Key) => ({ Key })) } }));
+    t.match(await node.ostraka(['snapshot', 'rollback', CLUSTER, 'split', '--yes'], true), { code: 1, stderr: /gone.*not rolled back/ });
+    await client.send(new s3.DeleteBucketCommand({ Bucket: 'gone' }));
+    await ostraka('snapshot', 'restore', CLUSTER, 'split', '/gone');
+    t.same(await keysOf('gone'), keys);
+  });
+
   await t.test('keys that moved between the points of two partitions come from an earlier one', async (t) => {
     await ostraka('bucket', 'move', CLUSTER, 'box', '--to', '2');
     for (const pool of [`${CLUSTER}.0`, `${CLUSTER}.1`]) await ostraka('backup', 'run', pool, 'far');
     t.match((await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--into', 'gap')).stderr, /"box" moved during the backup/);
     for (const key of ['a', 'dir/a', 'dir/z', 'z']) await t.resolves(ostraka('where', `${CLUSTER}.0`, `/gap/box/${key}`));
+  });
+
+  await t.test('a restore gives its definitions to all partitions', async (t) => {
+    await ostraka('class', 'define', CLUSTER, 'COLD');
+    await ostraka('backup', 'run', CLUSTER, 'far');
+    await ostraka('class', 'remove', CLUSTER, 'COLD');
+    await ostraka('backup', 'restore', CLUSTER, '--from', 'far', '--path', 'dir', '--into', 'again', '--exact');
+    t.match(await classesOf(`${CLUSTER}.2`), /COLD/);
   });
 
   await t.test('a partition that fails does not hide the others', async (t) => {

@@ -203,6 +203,7 @@ export class RoutingRig {
     const leadership = fencedLeadership({ kv, partition: number, revision, clock: systemClock });
     const socketOf = (service: string): string => join(this.folder, `${node.name}.${number}.${service}`);
     const front = new PartitionFront({
+      cluster: 'rig',
       leadership,
       kv,
       peers: node.peers,

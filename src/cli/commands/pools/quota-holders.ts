@@ -5,11 +5,14 @@ import { ignoreFailure, refuse } from '../../../base/errors.js';
 import type { Context } from '../../shared/context.js';
 import { invalid, parseOwnerId, type Given } from '../../shared/parameters.js';
 
+/** The daemon applies these quotas to all partitions. */
+const HOLDER = { replacesPath: true, span: 'first' } as const;
+
 export const HOLDERS = {
-  '--bucket <BUCKET>': { about: 'a bucket of POOL, in place of DIR', replacesPath: true, conflicts: ['user', 'uid', 'gid'] },
-  '--user <USER>': { about: 'an S3 user of POOL', replacesPath: true, conflicts: ['uid', 'gid'] },
-  '--uid <UID>': { about: 'the owner of files in POOL: a number, or the name of a Unix user', replacesPath: true, conflicts: ['gid'] },
-  '--gid <GID>': { about: 'the group of files in POOL: a number, or the name of a Unix group', replacesPath: true },
+  '--bucket <BUCKET>': { about: 'a bucket of POOL, in place of DIR', ...HOLDER, conflicts: ['user', 'uid', 'gid'] },
+  '--user <USER>': { about: 'an S3 user of POOL', ...HOLDER, conflicts: ['uid', 'gid'] },
+  '--uid <UID>': { about: 'the owner of files in POOL: a number, or the name of a Unix user', ...HOLDER, conflicts: ['gid'] },
+  '--gid <GID>': { about: 'the group of files in POOL: a number, or the name of a Unix group', ...HOLDER },
 } as const;
 
 export interface Holder {

@@ -53,7 +53,7 @@ Usage is always exact, even after a crash. "ostraka check" verifies it.`,
   examples: ['set /srv/photos/raw --bytes 10G --inodes 100000', 'set photos --user ann --bytes 50G'],
 }).of([
   remoteCommand('set', 'set or change the limits of a directory tree, a bucket, an S3 user, a uid or a gid', {
-    span: 'first',
+    span: 'found',
     takes: {
       ...ON_POOL,
       ...DIR,
@@ -99,7 +99,7 @@ hard link from one quota into another also fails with EXDEV.`,
     else print(output, [set], '');
   }),
   remoteCommand('show', 'show the quotas of the directories around a path, innermost first, or that of a bucket or an owner', {
-    span: 'first',
+    span: 'found',
     takes: { ...ON_POOL, '[DIR]': 'a directory or file on a mounted pool or in POOL', ...HOLDERS },
     examples: ['/srv/photos/raw', 'photos --user ann'],
   }).action(async ({ context, output }, { pool, dir = '', ...given }) => {
@@ -126,7 +126,7 @@ hard link from one quota into another also fails with EXDEV.`,
     print(output, found, 'There are no quotas. Create one with "ostraka quota set".');
   }),
   remoteCommand('clear', 'remove a quota; the files are not affected', {
-    span: 'first',
+    span: 'found',
     takes: { ...ON_POOL, ...DIR, ...HOLDERS },
     help: 'Enclosing and nested quotas stay in force.',
     examples: ['/srv/photos/raw', 'photos --bucket scans'],

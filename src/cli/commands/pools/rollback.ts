@@ -50,7 +50,8 @@ exit code is then 1. If the command is interrupted, run it again.`,
     const { present, restored, removed, moved, failed, omitted } = state;
     output.line(`Rolled ${what} back to snapshot "${name}": ${totalsText(state).join(', ')}.`);
     const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
-    output.line(`To undo this, run: ostraka snapshot rollback ${pool} ${present ?? ''}${only}`);
+    const own = context.partitions === 'one' && !/\.\d+$/.test(pool) ? `${pool}.0` : pool;
+    output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
     output.result({ pool, snapshot: name, path, present, restored, removed, moved, failed, omitted, failures, omissions });
     if (failed === 0) return;
     output.warning(`${plural(failed, 'path')} could not be rolled back.`);

@@ -127,9 +127,16 @@ the exit code is then 1. If the command is interrupted, run it again.`,
       output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures, omissions });
       if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl'))
         output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
-      if (totals.failed === 0) return;
-      output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
-      process.exitCode = exitCodes.failed.code;
+      if (context.siblings !== undefined && omissions.some(({ kind }) => kind === 'part')) {
+        output.warning('To get all keys in one place, create a bucket, and give --to /BUCKET.');
+        process.exitCode ??= exitCodes.incomplete.code;
+      }
+      if (totals.failed > 0) {
+        output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
+        process.exitCode = exitCodes.failed.code;
+      }
+      // A later partition may bring back a bucket that this one could not. A second pass then writes the keys there.
+      return String(given.to === undefined && omissions.some(({ kind }) => kind === 'bucket'));
     }),
   ),
   rollback,

@@ -1,0 +1,53 @@
+/** Gives a pool the definitions that a restore brings. In a cluster every partition gets them, as it does from the commands. */
+import * as v from 'valibot';
+import type { Definer } from '../../backup/restored-definitions.js';
+import { text } from '../../base/data/schemas.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { formatCode } from '../../base/values/code.js';
+import { parseOwnerId } from '../../index/schema/quota-row.js';
+import { checkDefinition } from '../../pool/members/class-disks.js';
+import { parseAccess } from '../../targets/access.js';
+import type { Host, RestOfCluster } from '../api/host.js';
+import { membersOf } from '../api/members.js';
+
+type Ask = (request: Parameters<RestOfCluster['ask']>[1]) => Promise<unknown>;
+
+const classNamesSchema = v.object({ classes: v.nullish(v.array(v.object({ name: text })), []) });
+
+async function inOthers({ cluster }: Host, define: (ask: Ask) => Promise<unknown>): Promise<void> {
+  for (let partition = 0; cluster !== undefined && partition < cluster.partitions(); partition++)
+    if (partition !== cluster.partition)
+      await define((request) => cluster.ask(partition, request)).catch((thrown: unknown) => {
+        const { code, message } = asOperatingError(thrown);
+        if (code !== 'EEXIST') throw new OperatingError(code, `partition ${partition} has not taken it: ${message}`);
+      });
+}
+
+export function definerOf(host: Host): Definer {
+  const { pool, targets } = host;
+  return {
+    async defineClass(wanted) {
+      const members = membersOf(pool, 'storage classes cannot be changed');
+      await members.exclusively(async () => {
+        checkDefinition(pool.namespace.classes.defined, wanted, members.membership.members);
+        await members.defineClass(wanted);
+      });
+      const { name, compressionLevel: compression, group: disks } = wanted;
+      await inOthers(host, async (ask) => {
+        if (v.parse(classNamesSchema, await ask({ verb: 'status' })).classes.some((each) => each.name === name)) return;
+        await ask({ verb: 'class-define', name, code: formatCode(wanted), compression, disks, partitions: 'one' });
+      });
+    },
+    async setOwnerQuota(owner, limits) {
+      await pool.namespace.ownerQuotas.set(owner, limits);
+      const { kind, name } = parseOwnerId(owner);
+      const whose = { [kind]: kind === 'user' ? name : Number(name) };
+      await inOthers(host, (ask) => ask({ verb: 'quota-owner-set', ...whose, bytes: limits.bytesMax, inodes: limits.inodesMax }));
+    },
+    async addTarget(name, json, { buckets, backlogMax: backlog }) {
+      const access = parseAccess(json);
+      await targets.add(name, access, { buckets, backlogMax: backlog }, false);
+      await inOthers(host, (ask) => ask({ verb: 'target-add', name, ...access, buckets, backlog }));
+    },
+  };
+}
