@@ -38,6 +38,7 @@ import { concealedLog } from '../process/concealed-log.js';
 import { errorMessage } from '../process/error-message.js';
 import { inheritedKeys } from '../process/key-descriptor.js';
 import { SERVE } from '../process/launch.js';
+import { CLUSTER_GARBAGE_BYTES_MAX } from '../process/limits.js';
 import { stderrLog } from '../process/logger.js';
 import { keepMemory } from '../process/memory-keeper.js';
 import { sendToParent } from '../process/parent-channel.js';
@@ -191,7 +192,7 @@ async function main(): Promise<number> {
   process.title = `ostraka lead ${pool}`;
   const log = concealedLog(await stderrLog(pool, poolPaths(ownFolders(), pool).log), () => clusterKeys !== undefined);
   onAnyBug((error) => die(log, 'internal error', EXIT_BUG, { error }));
-  keepMemory(systemClock);
+  keepMemory(systemClock, CLUSTER_GARBAGE_BYTES_MAX);
   try {
     await lead(assignment, log, clusterKeys);
     return 0;

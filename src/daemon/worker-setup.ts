@@ -4,13 +4,14 @@ import { systemClock } from '../base/async/clock.js';
 import { onAnyBug } from '../base/bugs.js';
 import { ignoreFailure } from '../base/errors.js';
 import { nativeIo } from '../base/native/native-io.js';
+import { CLUSTER_GARBAGE_BYTES_MAX } from '../process/limits.js';
 import { keepMemory } from '../process/memory-keeper.js';
 
 const EXIT_BUG = 70;
 const OOM_SCORE = '/proc/self/oom_score_adj';
 
 /** Makes the process end with its parent, and after a bug. @param reportBug runs just before that exit */
-export async function becomeWorker(name: string, reportBug: (error: unknown) => void): Promise<void> {
+export async function becomeWorker(name: 's3-worker' | 'transfer-worker', reportBug: (error: unknown) => void): Promise<void> {
   const io = nativeIo();
   io.endWithParent();
   process.title = `ostraka ${name} ${process.argv[2] ?? ''}`;
@@ -22,5 +23,5 @@ export async function becomeWorker(name: string, reportBug: (error: unknown) => 
   });
   // A service shields the parent when memory runs out. The kernel should rather take a worker. A user's service has a positive score.
   if (Number(await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure)) < 0) await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
-  keepMemory(systemClock);
+  keepMemory(systemClock, name === 'transfer-worker' ? CLUSTER_GARBAGE_BYTES_MAX : undefined);
 }

@@ -9,6 +9,8 @@ export const MEMORY_CHECK_INTERVAL_MS = 250;
  * hot code. With 8 MiB, collections were a third of the cost of creating small files.
  */
 export const MEMORY_GARBAGE_BYTES_MAX = 10 * MiB;
+/** Replaces that in the processes of a cluster. Their heaps hold the AWS SDK, so a collection takes several times as long. */
+export const CLUSTER_GARBAGE_BYTES_MAX = 56 * MiB;
 
 /** The number of watchdog pings in each watchdog period. All but one of them may be late. */
 export const SIGNS_OF_LIFE_PER_LIMIT = 4;

@@ -63,20 +63,20 @@ const ownMemory: ProcessMemory = {
 };
 
 /** Starts watching the memory. Returns the function that stops it. */
-export function keepMemory(clock: Clock, memory: ProcessMemory = ownMemory): Cancel {
-  const cancels = [watchBuffers(clock, memory), restWhenQuiet(clock, memory)];
+export function keepMemory(clock: Clock, garbageBytes = MEMORY_GARBAGE_BYTES_MAX, memory: ProcessMemory = ownMemory): Cancel {
+  const cancels = [watchBuffers(clock, garbageBytes, memory), restWhenQuiet(clock, memory)];
   return () => {
     for (const cancel of cancels) cancel();
   };
 }
 
-function watchBuffers(clock: Clock, memory: ProcessMemory): Cancel {
+function watchBuffers(clock: Clock, garbageBytes: number, memory: ProcessMemory): Cancel {
   let base = memory.bufferBytes() ?? Infinity;
   return repeatEvery(clock, MEMORY_CHECK_INTERVAL_MS, () => {
     const bytes = memory.bufferBytes();
     if (bytes === undefined) return;
     base = Math.min(base, bytes);
-    if (bytes <= base + MEMORY_GARBAGE_BYTES_MAX) return;
+    if (bytes <= base + garbageBytes) return;
     memory.beginCollection();
     // The collection frees the garbage so far, so only further growth should start another.
     base = bytes;

@@ -9,7 +9,7 @@ function bench() {
   const done: string[] = [];
   const state = { bytes: 0, cpuMs: 0 };
   const note = (what: string) => () => void done.push(`${clock.monotonicMs()} ${what}`);
-  const end = keepMemory(clock, {
+  const end = keepMemory(clock, 10 * MiB, {
     bufferBytes: () => state.bytes,
     cpuMs: () => state.cpuMs,
     beginCollection: note('collect'),

@@ -153,19 +153,24 @@ export class S3ObjectClient implements VersionedClient {
     const header = range && `bytes=${range.offset}-${range.offset + Math.max(1, range.bytes) - 1}`;
     const get = async ({ signal: abortSignal, received }: Attempt): Promise<Buffer> => {
       const command = new GetObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key, Range: header, VersionId: version });
-      const { Body, ContentRange } = await this.#sdk.send(command, { abortSignal });
+      const { Body, ContentLength, ContentRange } = await this.#sdk.send(command, { abortSignal });
       // A server may ignore the range, and send the whole object.
       let position = Number(/^bytes (\d+)-/.exec(ContentRange ?? '')?.[1] ?? 0);
       const [start, end] = range === undefined ? [0, Infinity] : [range.offset, range.offset + range.bytes];
       if (position > start) throw new StoreError('EIO', 'the store sent another range than it was asked for', { disk: this.address });
+      // Pieces that are copied at once die young. Otherwise only a full collection frees them.
+      const whole = Buffer.allocUnsafe(range === undefined ? 0 : Math.min(range.bytes, ContentLength ?? 0));
       const pieces: Buffer[] = [];
+      let filled = 0;
       for await (const piece of Body as AsyncIterable<Buffer>) {
         received();
         if (position >= end) break;
-        if (position + piece.length > start) pieces.push(piece.subarray(Math.max(0, start - position), end - position));
+        const wanted = piece.subarray(Math.max(0, start - position), end - position);
+        if (pieces.length === 0 && filled + wanted.length <= whole.length) filled += wanted.copy(whole, filled);
+        else pieces.push(wanted);
         position += piece.length;
       }
-      return Buffer.concat(pieces);
+      return pieces.length === 0 ? whole.subarray(0, filled) : Buffer.concat([whole.subarray(0, filled), ...pieces]);
     };
     return this.#requests.run(get, { downloadBytes: range?.bytes, signal }).catch((thrown: unknown) => {
       const error = asOperatingError(thrown);
