@@ -1241,6 +1241,11 @@ export interface Operations {
       offline_nodes: ReadonlyArray<string>;
       /** Their system disks are full or read-only. Each makes the health at least `degraded`. */
       full_nodes: ReadonlyArray<string>;
+      /** What is wrong with the hosts that `cluster create` and `cluster join` have set up. Each makes the health at least `degraded`. */
+      host_problems?: ReadonlyArray<{
+        host: string;
+        message: string;
+      }>;
       partitions: ReadonlyArray<{
         partition: number;
         pool: string;
@@ -2411,6 +2416,26 @@ export interface Operations {
       done: boolean;
     };
   };
+  /** Find what stands for another partition's snapshot. */
+  'snapshot-at': {
+    request: {
+      /** When that snapshot was taken. */
+      time: number;
+    };
+    answer: {
+      /** The schedule's snapshot of the same hour. */
+      scheduled: {
+        name: string;
+        created_at: number;
+        /** Null unless a hold is in force. */
+        held_until: number | null;
+        /** The schedule took it, and may delete it. */
+        scheduled: boolean;
+      } | null;
+      /** False if this pool was created later. */
+      existed: boolean;
+    };
+  };
   /** Compare a snapshot with a later one, or with the present files. */
   'snapshot-diff': {
     request: {
@@ -2449,7 +2474,7 @@ export interface Operations {
       items: ReadonlyArray<{
         path: string;
         reason: string;
-        kind: "permissions" | "s3-acl" | "lock" | "bucket" | "bucket-setting" | "version" | "quota" | "storage-class" | "not-in-snapshot";
+        kind: "permissions" | "s3-acl" | "lock" | "bucket" | "bucket-setting" | "version" | "quota" | "storage-class" | "path" | "part" | "not-in-snapshot";
       } | {
         path: string;
         reason: string;

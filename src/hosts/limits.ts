@@ -9,8 +9,10 @@ export const MEMBERS_MAX = 5;
 export const ROUND_MS = 1000;
 /** A host counts as offline, and the lock of a killed command is free, after this time. */
 export const HOST_LEASE_SECONDS = 10;
-/** A host reports the use of its disks this often. Other changes are reported at once. */
+/** A host reports the use of its disks this often. Other changes are reported when it learns of them. */
 export const USAGE_REPORT_MS = 60_000;
+/** A host learns within this time that its store is no longer healthy. */
+export const HEALTHY_STORE_MS = 4000;
 /** How long a host waits for its store's answer, so that a hung store does not hide the host. */
 export const STORE_ANSWER_MS = 5000;
 /** A certificate is renewed after half of this time, or when a host starts with an older one. */

@@ -20,6 +20,7 @@ import { findRegistry, readRegistry } from '../cluster/registry/registry.js';
 import { ensureFolder } from '../config/folders.js';
 import { findDefinition, storeS3Settings } from '../config/pool-definition.js';
 import { DEFAULT_REGION } from '../config/s3-settings.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
 import { joinCluster } from '../node/membership.js';
 import { takeLocalLock } from '../node/partition/local-lock.js';
 import { keyPairOf, serveAdmission } from './admission.js';
@@ -27,7 +28,15 @@ import { ensureCertificate, revokeHosts } from './certificates.js';
 import { Connection } from './connection.js';
 import { ensureEtcd, followMembers, hasEtcdData, reclaimSpace, stopEtcd } from './etcd-member.js';
 import { etcdSettings, knownHosts, portOf, readHost, rememberHosts, storePool, type Host } from './host.js';
-import { HOST_LEASE_SECONDS, LOSS_CHECK_MS, ROUND_MS, SPACE_CHECK_MS, STORE_ANSWER_MS, USAGE_REPORT_MS } from './limits.js';
+import {
+  HEALTHY_STORE_MS,
+  HOST_LEASE_SECONDS,
+  LOSS_CHECK_MS,
+  ROUND_MS,
+  SPACE_CHECK_MS,
+  STORE_ANSWER_MS,
+  USAGE_REPORT_MS,
+} from './limits.js';
 import { admitToStore, askPool, startPool, stopPool } from './pools.js';
 import { pidFile } from './processes.js';
 
@@ -52,6 +61,7 @@ class Supervisor {
   /** The store's finding that it has lost data, and the one for which each partition was last scrubbed. */
   #loss: string | undefined;
   readonly #scrubbed = new Map<string, string>();
+  #asked: { readonly status: StatusReport | undefined; readonly atMs: number } | undefined;
   #reported = { text: '', atMs: 0 };
 
   constructor(
@@ -146,6 +156,16 @@ class Supervisor {
         });
   }
 
+  /** A healthy store is not asked in every round, because its status is most of the work of an idle host. */
+  async #storeStatus(): Promise<StatusReport | undefined> {
+    const { host } = this;
+    const atMs = systemClock.monotonicMs();
+    if (this.#asked?.status?.health === 'good' && atMs - this.#asked.atMs < HEALTHY_STORE_MS) return this.#asked.status;
+    const status = await within(systemClock, STORE_ANSWER_MS, askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure));
+    this.#asked = { status, atMs };
+    return status;
+  }
+
   async #report(): Promise<void> {
     const { host, connection } = this;
     if (this.state === undefined) return;
@@ -153,8 +173,7 @@ class Supervisor {
       this.lease = await connection.kv.grantLease(HOST_LEASE_SECONDS);
       this.#reported.text = '';
     }
-    const asked = askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure);
-    const status = await within(systemClock, STORE_ANSWER_MS, asked);
+    const status = await this.#storeStatus();
     // What a store lacks for want of disks may return.
     const hasDisks = status?.problems.every(({ code, health }) => code !== 'disks-missing' || health !== 'failing') === true;
     if (status !== undefined) this.#loss = hasDisks ? status.problems.find(({ code }) => code === 'blobs-lost')?.message : undefined;

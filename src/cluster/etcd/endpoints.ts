@@ -3,12 +3,12 @@
  * member is left when it fails, or when another one answers a probe and it does not.
  */
 import { assert, must } from '../../base/assert.js';
-import { limitWait, type Clock } from '../../base/async/clock.js';
+import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { orElse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
-import { ETCD_CALL_MS, ETCD_GRACE_MS, ETCD_RETRY_PAUSE_MS, ETCD_SUSPECT_MS, ETCD_UNREACHABLE_MS } from '../limits.js';
+import { ETCD_CALL_MS, ETCD_GRACE_MS, ETCD_RETRY_PAUSE_MS, ETCD_SUSPECT_MS, ETCD_UNREACHABLE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import { etcdFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
 
@@ -20,6 +20,8 @@ export class Endpoints {
   readonly #log: Log | undefined;
   #current: Endpoint;
   #checking: Promise<void> | undefined;
+  #watches = 0;
+  #stopMonitoring: Cancel | undefined;
   #closed = false;
 
   constructor(all: readonly Endpoint[], clock: Clock, log: Log | undefined) {
@@ -53,7 +55,7 @@ export class Endpoints {
   async run<T>(repeatable: boolean, attempt: (endpoint: Endpoint, earlier: number) => Promise<T>): Promise<T> {
     const failures = new Map<Endpoint, EtcdFailure>();
     const startMs = this.#clock.monotonicMs();
-    const stopChecking = this.monitor(ETCD_SUSPECT_MS);
+    const stopChecking = this.#monitor(ETCD_SUSPECT_MS);
     try {
       for (let earlier = 0, round = 1; ; round++) {
         const endpoint = this.#current;
@@ -79,8 +81,15 @@ export class Endpoints {
     }
   }
 
-  /** Probes the current member at this interval until the returned function is called. */
-  monitor(intervalMs: number): () => void {
+  /** Probes the current member until the returned function is called. All watches share these probes. */
+  monitorWatch(): Cancel {
+    if (this.#watches++ === 0) this.#stopMonitoring = this.#monitor(ETCD_WATCH_PROBE_MS);
+    return () => {
+      if (--this.#watches === 0) this.#stopMonitoring?.();
+    };
+  }
+
+  #monitor(intervalMs: number): () => void {
     return repeatEvery(this.#clock, intervalMs, () => {
       if (this.#closed) return undefined;
       return (this.#checking ??= this.#check().finally(() => (this.#checking = undefined)));

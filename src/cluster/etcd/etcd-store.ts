@@ -14,7 +14,7 @@ import type {
   StoredValue,
 } from '../api/key-value.js';
 import { CONFIG_KEY } from '../api/keys.js';
-import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
+import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
@@ -75,7 +75,7 @@ export class EtcdStore implements KeyValueStore {
   }
 
   async *watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncGenerator<readonly KeyChange[]> {
-    const stopProbing = this.#endpoints.monitor(ETCD_WATCH_PROBE_MS);
+    const stopProbing = this.#endpoints.monitorWatch();
     const ended = (): boolean => signal.aborted || this.#endpoints.closed;
     let next = fromRevision;
     try {

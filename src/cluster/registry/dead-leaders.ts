@@ -1,22 +1,23 @@
 /**
- * Ends the lease of a dead leader early. That takes two signs: the node has missed renewals, and its port accepts no connection. The kernel
- * accepts connections for a process that is busy or paused, so such a leader keeps its whole lease. So does one that only its peers cannot
- * reach. A wrong verdict costs a failover and nothing else, because every write of a leader depends on its key (I9).
+ * Ends the lease of a dead leader early. That takes two signs: the node has missed renewals, and it does not answer on its port. A leader
+ * that only its peers cannot reach keeps its lease, and so does one that only cannot reach etcd. A wrong verdict costs a failover and
+ * nothing else, because every write of a leader depends on its key (I9).
  */
 import { connect } from 'node:net';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
+import { Deferred, within } from '../../base/async/waiting.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { NodeRecord } from './records.js';
 import type { Registry } from './registry.js';
 
-const CHECKS_PER_LEASE = 20;
+const CHECKS_PER_LEASE = 15;
 /** A node renews its lease six times in its length, so it has missed two renewals when less than this share is left. */
-const SUSPECT_SHARE = 2 / 3;
-/** A connection may take this share of the lease. At the usual lease, that allows for one lost packet. */
-const CONNECT_SHARE = 1 / 5;
+const OVERDUE_SHARE = 2 / 3;
+/** A node has this share of the lease to answer. At the usual lease, that allows for one lost packet. */
+const ANSWER_SHARE = 1 / 3;
 /** Any other error may have its cause on this machine. */
 const ABSENT: ReadonlySet<string | undefined> = new Set(['ECONNREFUSED', 'EHOSTUNREACH']);
 
@@ -29,39 +30,70 @@ export interface DeadLeaderOptions {
   readonly log: Log;
 }
 
-function isAbsent({ host, port }: NodeRecord, clock: Clock, limitMs: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect({ host, port });
-    const end = (absent: boolean): void => {
+/** The kernel accepts connections for a process that hangs, so the probe ends its side and waits for the node to end the other. */
+class Probe {
+  state: 'waiting' | 'silent' | 'absent' | 'answered' = 'waiting';
+  readonly ended = new Deferred();
+  readonly close: () => void;
+
+  constructor({ host, port }: NodeRecord, clock: Clock, limitMs: number) {
+    const socket = connect({ host, port }).resume().end();
+    const cancel = limitWait(clock, limitMs, () => (this.state = 'silent'));
+    this.close = () => {
       cancel();
       socket.destroy();
-      resolve(absent);
     };
-    // The answer may have arrived while the event loop was busy.
-    const cancel = limitWait(clock, limitMs, () => void clock.yield().then(() => end(true)));
-    socket.on('connect', () => end(false)).on('error', ({ code }: NodeJS.ErrnoException) => end(ABSENT.has(code)));
-  });
+    const end = (state: Probe['state']): void => {
+      this.close();
+      this.state = state;
+      this.ended.resolve();
+    };
+    socket.on('end', () => end('answered')).on('error', ({ code }: NodeJS.ErrnoException) => end(ABSENT.has(code) ? 'absent' : 'answered'));
+  }
 }
 
 async function endIfDead({ kv, view: { registry }, clock, log }: DeadLeaderOptions, name: string): Promise<void> {
   const [node, id, { leaseSeconds }] = [registry.nodes.get(name), registry.alive.get(name)?.lease, registry.config];
   const lease = id === undefined ? undefined : kv.leaseOf?.(id);
   if (node === undefined || lease === undefined) return;
+  const checkMs = (1000 * leaseSeconds) / CHECKS_PER_LEASE;
   // etcd rounds the time down.
-  const isOverdue = (): Promise<boolean> => lease.secondsLeft().then((left) => left >= 0 && left + 1 <= leaseSeconds * SUSPECT_SHARE);
-  if (!(await isOverdue()) || !(await isAbsent(node, clock, 1000 * leaseSeconds * CONNECT_SHARE)) || !(await isOverdue())) return;
-  await lease.revoke();
-  log('warn', `this node has ended the lease of node "${name}", which neither renews it nor accepts connections`);
+  const isOverdue = (left: number): boolean => left >= 0 && left + 1 <= leaseSeconds * OVERDUE_SHARE;
+  const probe = new Probe(node, clock, 1000 * leaseSeconds * ANSWER_SHARE);
+  // The leader's machine may have had the leader of etcd. An election renews each lease, and adds a second.
+  let extra = 0;
+  try {
+    for (let checks = 0; checks < CHECKS_PER_LEASE; checks++) {
+      await within(clock, checkMs, probe.ended.promise);
+      const left = probe.state === 'answered' ? -1 : await lease.secondsLeft();
+      if (left >= leaseSeconds) extra = 1;
+      if ((probe.state === 'silent' || probe.state === 'absent') && isOverdue(left - extra)) {
+        await lease.revoke();
+        return log('warn', `this node has ended the lease of node "${name}", which neither renews it nor answers`);
+      }
+      if (left < 0 || probe.state === 'absent') return;
+    }
+  } finally {
+    probe.close();
+  }
 }
 
-/** Checks the leaders of the partitions that this node could take over. It never rejects. */
-export async function endDeadLeaders(options: DeadLeaderOptions): Promise<void> {
+/**
+ * Checks the leaders of the partitions that this node could take over. It never rejects.
+ * @param checking the nodes whose earlier check has not ended
+ */
+export async function endDeadLeaders(options: DeadLeaderOptions, checking = new Set<string>()): Promise<void> {
   const { alive, leaders } = options.view.registry;
   const names = new Set(alive.get(options.self)?.upToDate.flatMap((partition) => leaders.get(partition)?.node ?? []));
-  names.delete(options.self);
-  await Promise.all([...names].map((name) => endIfDead(options, name).catch(ignoreFailure)));
+  const check = async (name: string): Promise<void> => {
+    checking.add(name);
+    await endIfDead(options, name).catch(ignoreFailure);
+    checking.delete(name);
+  };
+  await Promise.all([...names].filter((name) => name !== options.self && !checking.has(name)).map(check));
 }
 
 export function watchForDeadLeaders(options: DeadLeaderOptions): Cancel {
-  return repeatEvery(options.clock, (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE, () => endDeadLeaders(options));
+  const [checking, checkMs] = [new Set<string>(), (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE];
+  return repeatEvery(options.clock, checkMs, () => void endDeadLeaders(options, checking));
 }

@@ -1,9 +1,10 @@
-/** A follower ends a leader's lease early only if the leader has missed renewals and its port is closed. */
+/** A follower ends a leader's lease early only if the leader has missed renewals and does not answer. */
 import { once } from 'node:events';
-import { createServer, type AddressInfo } from 'node:net';
+import { createServer, type AddressInfo, type Socket } from 'node:net';
 import t from 'tap';
-import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
+import { systemClock, systemRandom, type Clock } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
+import { listenForPeers, type PeerListener } from '../../../src/cluster/peers/peer-listener.js';
 import { createConfig, registerNode } from '../../../src/cluster/registry/changes.js';
 import { endDeadLeaders } from '../../../src/cluster/registry/dead-leaders.js';
 import { NodeSession } from '../../../src/cluster/registry/node-session.js';
@@ -12,24 +13,45 @@ import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 
 const LEASE_SECONDS = 300;
 
+const LISTENER = { host: '127.0.0.1', port: 0, secret: Buffer.alloc(32), socketOf: () => undefined, clock: systemClock };
+const fastClock: Clock = { ...systemClock, after: (ms, action) => systemClock.after(ms / 1000, action) };
+
+/** Like the kernel for a stopped process, it accepts connections and never ends them. */
+async function hungListener(): Promise<PeerListener> {
+  const sockets: Socket[] = [];
+  const server = createServer({ allowHalfOpen: true }, (socket) => sockets.push(socket)).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const close = async (): Promise<void> => {
+    for (const socket of sockets) socket.destroy();
+    await once(server.close(), 'close');
+  };
+  return { port: (server.address() as AddressInfo).port, close };
+}
+
 t.test('both signs are needed', { skip: lacksEtcd() }, async (t) => {
   const etcd = await TestEtcd.start(t, { auth: true });
+  const log = (_: string, message: string): void => void t.fail(message);
   for (const isOverdue of [false, true])
-    for (const isClosed of [false, true]) {
-      const name = `overdue-${isOverdue}-closed-${isClosed}`;
+    for (const port of ['answers', 'closed', 'hangs']) {
+      const name = `overdue-${isOverdue}-${port}`;
       const kv = await etcd.connect(name);
       await createConfig(kv, { name, partitions: 1, leaseSeconds: LEASE_SECONDS, encrypted: false }, systemRandom);
-      const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
-      await once(server, 'listening');
-      await registerNode(kv, 'leader', { id: newUuid(systemRandom), host: '127.0.0.1', port: (server.address() as AddressInfo).port });
-      if (isClosed) await once(server.close(), 'close');
+      const listener = port === 'hangs' ? await hungListener() : await listenForPeers({ ...LISTENER, log });
+      await registerNode(kv, 'leader', { id: newUuid(systemRandom), host: '127.0.0.1', port: listener.port });
+      if (port === 'closed') await listener.close();
       const leader = await NodeSession.begin(kv, systemClock, 'leader', isOverdue ? LEASE_SECONDS / 2 : LEASE_SECONDS);
       const follower = await NodeSession.begin(kv, systemClock, 'follower', LEASE_SECONDS);
       for (const each of [leader, follower]) await each.announce({ pid: 1, version: '', endpoint: null, upToDate: [0] });
       await leader.campaign(0);
-      await endDeadLeaders({ kv, view: { registry: await readRegistry(kv) }, self: 'follower', clock: systemClock, log: () => undefined });
-      t.equal((await readRegistry(kv)).leaders.has(0), !(isOverdue && isClosed), name);
-      server.close();
+      await endDeadLeaders({
+        kv,
+        view: { registry: await readRegistry(kv) },
+        self: 'follower',
+        clock: port === 'hangs' ? fastClock : systemClock,
+        log: () => undefined,
+      });
+      t.equal((await readRegistry(kv)).leaders.has(0), !isOverdue || port === 'answers', name);
+      await listener.close();
       await Promise.all([leader.close(), follower.close()]);
     }
 });
