@@ -18,7 +18,7 @@ import { hostFiles } from '../base/user-folders.js';
 import { parseCode, type Code } from '../base/values/code.js';
 import { HOSTS_KEY } from '../cluster/api/keys.js';
 import { activeHosts, presentHosts, type HostList, type HostRecord } from '../cluster/registry/hosts.js';
-import { encodeRecord, LEASE_SECONDS } from '../cluster/registry/records.js';
+import { encodeRecord } from '../cluster/registry/records.js';
 import { findRegistry } from '../cluster/registry/registry.js';
 import { putScope } from '../cluster/registry/scope.js';
 import { ensureFolder, type Folders } from '../config/folders.js';
@@ -248,12 +248,13 @@ export async function enlist(connection: Connection, store: Store, replaces: str
   if (own === undefined) {
     const old = replaces === undefined ? undefined : hostNamed(presentHosts(first.list), replaces, host.cluster);
     const members = await etcd.members();
+    const isLike = (other: HostRecord): boolean => other.name === host.name || isSamePlace(other, host);
     for (const other of presentHosts(first.list))
-      if (other !== old && first.states.has(other.id))
+      if (other !== old && !isLike(other) && first.states.has(other.id))
         await checkPorts(other, 'this machine', ['admission', ...(memberOf(members, other) ? (['etcd', 'etcdPeers'] as const) : [])]);
     const add = async (): Promise<Waiting | void> => {
       const others = presentHosts((await connection.hosts()).list).filter(({ id }) => id !== old?.id && id !== host.id);
-      const same = others.find((each) => each.name === host.name || isSamePlace(each, host));
+      const same = others.find(isLike);
       if (same !== undefined)
         refuse(
           'EEXIST',
@@ -277,10 +278,10 @@ async function form(connection: Connection, warn: (texts: readonly string[]) => 
   const { kv, host } = connection;
   if ((await findRegistry(kv)) !== undefined) return true;
   const { list } = await connection.hosts();
-  const { hosts, code, partitions } = list.plan;
+  const { hosts, code, partitions, lease } = list.plan;
   if (activeHosts(list).length < hosts) return false;
   const disks = activeHosts(list).map((each) => ({ address: storeAddress(host.cluster, each) }));
-  const shape = { name: host.cluster, partitions, code: parseCode(code), leaseSeconds: LEASE_SECONDS.usual };
+  const shape = { name: host.cluster, partitions, code: parseCode(code), leaseSeconds: lease };
   warn(await createCluster(kv, { ...shape, disks, secrets: undefined, progress: () => undefined }));
   return true;
 }

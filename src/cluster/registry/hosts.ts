@@ -30,8 +30,8 @@ const hostSchema = v.looseObject({
   disks: v.array(v.string()),
 });
 
-/** The cluster is formed when this many hosts have joined. */
-export const planSchema = v.object({ hosts: integer(1), code: v.string(), partitions: integer(1) });
+/** The cluster is formed when this many hosts have joined. The lease is in seconds. */
+export const planSchema = v.object({ hosts: integer(1), code: v.string(), partitions: integer(1), lease: integer(1) });
 
 /** Every change raises the version. A removed host stays in the list, because its certificates stay revoked. */
 export const hostListSchema = v.looseObject({ version: integer(1), plan: planSchema, hosts: v.array(hostSchema) });

@@ -16,8 +16,9 @@ const WAIT_MS = 300_000;
 
 t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000, bail: true }, async (t) => {
   const machines = await Machines.create(t, 4);
-  await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2`);
+  await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2 --lease 12s`);
   for (const host of ['h2', 'h3']) await machines.run(host, joining(host));
+  t.match(await machines.json('h1', 'ostraka cluster status big'), { lease_seconds: 12 });
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big alice');
   const client = new BenchClient(9000, { accessKeyId: key.access_key, secretAccessKey: key.secret_key }, machines.place('h1').address);
   t.teardown(() => client.close());

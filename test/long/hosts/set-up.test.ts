@@ -145,7 +145,8 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
 
   await t.test('the cluster is recovered after the loss of etcd', async (t) => {
     const hosts = ['h1', 'h2', 'h4'];
-    await machines.run('h1', 'ostraka bucket create big kept');
+    // Without etcd, only a checkpoint or a replica that was closed is sure to have the newest change.
+    await machines.run('h1', 'ostraka bucket create big kept && ostraka cluster stop big');
     await Promise.all(hosts.map((host) => machines.cutPower(host)));
     t.match(await refusal('h1', 'ostraka cluster start big --new-etcd'), /still has data/);
     for (const host of hosts) await rm(file(host, 'state/big.etcd'), { recursive: true });

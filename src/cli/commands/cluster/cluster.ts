@@ -9,10 +9,9 @@ import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { OperatingError, asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatCode, parseCode } from '../../../base/values/code.js';
-import { parseDuration } from '../../../base/values/duration.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { checkNode, removeNode, preferNode } from '../../../cluster/registry/changes.js';
-import { LEASE_SECONDS, PARTITIONS_MAX } from '../../../cluster/registry/records.js';
+import { PARTITIONS_MAX } from '../../../cluster/registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../../cluster/registry/registry.js';
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
@@ -46,7 +45,16 @@ import {
 import { etcdCommands } from './etcd.js';
 import { start, stop, stopHost } from './host-service.js';
 import { create, invite, joinInvited, retire, STORE_OPTIONS } from './hosts.js';
-import { addressTowards, inRange, NODE_OPTIONS, parseAdvertised, parsePeerListen, PEER_PORT } from './node-options.js';
+import {
+  addressTowards,
+  inRange,
+  LEASE_OPTION,
+  leaseSecondsOf,
+  NODE_OPTIONS,
+  parseAdvertised,
+  parsePeerListen,
+  PEER_PORT,
+} from './node-options.js';
 import { partitionCommands } from './partition.js';
 import { scope } from './scope.js';
 import { status } from './status.js';
@@ -62,7 +70,7 @@ const init = command('init', 'create a cluster in an existing etcd and existing 
     '--zone <LABEL...>': 'the zone of each store, in their order; stores in a zone can fail together',
     '--code <K+M>': 'the number of data and parity shards (default: by the number of stores, 2+1 for three)',
     '--partitions <COUNT>': { about: 'the number of partitions over which the buckets are spread', default: '1' },
-    '--lease <DURATION>': { about: 'how long a silent leader keeps its partitions', default: `${LEASE_SECONDS.usual}s` },
+    ...LEASE_OPTION,
     '--encrypt': 'encrypt everything that the cluster stores',
     '--key-file <FILE>': 'with --encrypt: the file that holds the key or passphrase; - means standard input',
     ...NEW_ETCD,
@@ -84,8 +92,7 @@ Example:
   const code = given.code === undefined ? defaultCode(disks.length) : parseCode(given.code);
   checkCode(code, zones);
   const partitions = inRange(given.partitions, '--partitions', 1, PARTITIONS_MAX);
-  const leaseMs = parseDuration(given.lease);
-  const leaseSeconds = inRange(given.lease, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, (leaseMs ?? 0) / 1000, ' of seconds');
+  const leaseSeconds = leaseSecondsOf(given.lease);
   if (!given.encrypt && given.keyFile !== undefined)
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   const recoveryKey = newRecoveryKey(systemRandom);

@@ -23,7 +23,7 @@ import { invalid, parseSeconds, type Given } from '../../shared/parameters.js';
 import { formatTime, nowSeconds } from '../../shared/values.js';
 import { listeningOf } from '../s3/servers.js';
 import { startHost, withConnection } from './host-service.js';
-import { inRange, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
+import { inRange, LEASE_OPTION, leaseSecondsOf, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
 
 const INVITATION_SECONDS = 3600;
 const DISKS = 'an empty directory on each disk of this host';
@@ -93,6 +93,7 @@ export const create = command('create', 'make this machine the first host of a n
     '--hosts <COUNT>': { about: 'the cluster begins to serve when this many hosts have joined', default: String(HOSTS_MIN) },
     '--code <K+M>': { about: 'the code across the hosts (default: by their number, 2+1 for three)', parse: parseCode },
     '--partitions <COUNT>': 'the number of partitions over which the buckets are spread (default: one for each host)',
+    ...LEASE_OPTION,
     ...NODE_OPTIONS,
   },
   help: `
@@ -107,7 +108,7 @@ be installed. If the command is interrupted, repeat it.`,
     refuse('EINVAL', `code ${formatCode(code)} needs ${code.k + code.m} hosts`, 'Raise --hosts, or choose a smaller code.');
   checkCode(code, Array.from({ length: hosts }));
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
-  const [wanted, plan] = [await wantedHost(name, given), { hosts, code: formatCode(code), partitions }];
+  const [wanted, plan] = [await wantedHost(name, given), { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) }];
   const { prepareFounder, foundCluster } = await import('../../../hosts/set-up.js');
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const isService = await startHost(context, host);

@@ -3,7 +3,9 @@ import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
+import { LEASE_SECONDS } from '../../../cluster/registry/records.js';
 import { DEFAULT_LISTEN, parseListen } from '../../../config/s3-settings.js';
 import { invalid } from '../../shared/parameters.js';
 import { parseServerUrl } from './etcd-options.js';
@@ -18,6 +20,13 @@ export const NODE_OPTIONS = {
   '--cert <FILE>': 'serve S3 over HTTPS with this certificate chain, in PEM',
   '--key <FILE>': "the certificate's private key, in PEM",
 } as const;
+
+export const LEASE_OPTION = {
+  '--lease <DURATION>': { about: 'the longest that a silent leader keeps its partitions', default: `${LEASE_SECONDS.usual}s` },
+} as const;
+
+export const leaseSecondsOf = (text: string): number =>
+  inRange(text, '--lease', LEASE_SECONDS.min, LEASE_SECONDS.max, (parseDuration(text) ?? 0) / 1000, ' of seconds');
 
 export function inRange(text: string, option: string, min: number, max: number, value = parseCount(text), unit = ''): number {
   if (value !== undefined && Number.isInteger(value) && value >= min && value <= max) return value;
