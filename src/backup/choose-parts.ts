@@ -41,6 +41,9 @@ export interface Parts {
   readonly lacking: readonly string[];
 }
 
+/** A restore names the times of points that are further apart, because a partition may have missed runs. */
+const POINTS_APART_SECONDS = 60;
+
 /** These mean that an address has no backup. */
 const ABSENT = ['ENOENT', 'ENXIO'] as const;
 
@@ -159,6 +162,10 @@ export async function chooseParts(open: OpenPart, own: number, choice: PointChoi
   const byTime = newest.toSorted(newestFirst);
   for (const source of byTime) shares.take(source, () => true);
   const [latest = first, oldest = first] = [byTime[0], byTime.at(-1)];
+  if (latest.point.at - oldest.point.at > POINTS_APART_SECONDS)
+    notes.push(
+      `Partition ${oldest.partition} has the state of ${formatMoment(oldest.point.at * 1000)}, and partition ${latest.partition} that of ${formatMoment(latest.point.at * 1000)}.`,
+    );
   const wanted = new Set([...shares.all.keys(), ...namesOf(latest)]);
   const incomplete = (): string[] => [...wanted].filter((bucket) => shares.open(bucket).length > 0);
   for (const { partition, point } of incomplete().length === 0 ? [] : await earlierPoints(open, newest)) {

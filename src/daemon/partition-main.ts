@@ -20,6 +20,7 @@ import { connectEtcd } from '../cluster/etcd/connect.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { LOGS_BYTES_MAX } from '../cluster/log/limits.js';
 import { Peers } from '../cluster/peers/peers.js';
+import { followHostProblems } from '../cluster/registry/hosts.js';
 import { partitionsSharing } from '../cluster/registry/log-etcds.js';
 import { resign } from '../cluster/registry/node-session.js';
 import { openLeadership } from '../cluster/registry/split-leadership.js';
@@ -120,7 +121,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     peers,
     masterKey: clusterKeys?.exportMaster(),
     socketOf,
-    shared: sharedWithLeader(view, clusterKeys, partition),
+    shared: sharedWithLeader(view, clusterKeys, partition, await followHostProblems(kv, systemClock)),
     refusal: () => whenFull.refusal,
     nodeSocket: (each) => poolPaths(ownFolders(), partitionName(name, each)).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,

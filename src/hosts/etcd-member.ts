@@ -129,3 +129,9 @@ export async function reclaimSpace(connection: Connection, log: Log, unusedBytes
     if (!isErrno(thrown, 'EBUSY')) throw thrown;
   });
 }
+
+/** @throws OperatingError ENOTCONN if this host has a member that votes, but does not answer */
+export async function checkMember({ host, etcd }: Connection): Promise<void> {
+  const own = memberOf(await etcd.members(), host);
+  if (own?.isLearner === false && !(await etcd.isHealthy(own))) refuse('ENOTCONN', 'it does not answer');
+}

@@ -41,3 +41,5 @@ export const ETCD_LOG_BYTES_MAX = 16 * MiB;
 export const SCRUB_DAYS = 30;
 /** How often a host whose store has lost data asks whether the partitions can be scrubbed. */
 export const LOSS_CHECK_MS = 5000;
+/** How often a host asks its member of etcd, which may hang while its process runs. */
+export const MEMBER_CHECK_MS = 10_000;

@@ -26,12 +26,13 @@ import { takeLocalLock } from '../node/partition/local-lock.js';
 import { keyPairOf, serveAdmission } from './admission.js';
 import { ensureCertificate, revokeHosts } from './certificates.js';
 import { Connection } from './connection.js';
-import { ensureEtcd, followMembers, hasEtcdData, reclaimSpace, stopEtcd } from './etcd-member.js';
+import { checkMember, ensureEtcd, followMembers, hasEtcdData, reclaimSpace, stopEtcd } from './etcd-member.js';
 import { etcdSettings, knownHosts, portOf, readHost, rememberHosts, storePool, type Host } from './host.js';
 import {
   HEALTHY_STORE_MS,
   HOST_LEASE_SECONDS,
   LOSS_CHECK_MS,
+  MEMBER_CHECK_MS,
   ROUND_MS,
   SPACE_CHECK_MS,
   STORE_ANSWER_MS,
@@ -76,6 +77,7 @@ class Supervisor {
       task('keeping the certificates', () => this.#certificates()),
       task('running etcd', () => this.#etcd()),
       task('following the list of hosts', () => this.#follow()),
+      task('checking the member of etcd', () => checkMember(connection), MEMBER_CHECK_MS),
       task('running the store', () => this.#store()),
       task('running the node', () => this.#node()),
       task("reclaiming etcd's space", () => reclaimSpace(connection, log), SPACE_CHECK_MS),
@@ -177,7 +179,7 @@ class Supervisor {
     // What a store lacks for want of disks may return.
     const hasDisks = status?.problems.every(({ code, health }) => code !== 'disks-missing' || health !== 'failing') === true;
     if (status !== undefined) this.#loss = hasDisks ? status.problems.find(({ code }) => code === 'blobs-lost')?.message : undefined;
-    const failures = this.tasks.slice(0, -1).flatMap(({ spec, failure }) => (failure ? `${spec.what} failed: ${failure.message}` : []));
+    const failures = this.tasks.slice(0, -1).flatMap(({ spec, failure }) => (failure ? `${spec.what} failed: ${failure.message}.` : []));
     const state: HostState = {
       obeys: Math.min(this.#revoked ?? 0, this.#admitted),
       health: status?.health ?? 'unknown',

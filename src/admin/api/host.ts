@@ -16,6 +16,7 @@ import type { AlertTest, DeliveryReport, ReceiverReport } from '../../monitoring
 import type { S3Report, ConsoleReport, WebsiteServerReport } from '../../monitoring/api/server-report.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { TrafficHistory } from '../../monitoring/api/traffic-report.js';
+import type { ClusterAlerts } from '../../monitoring/alerts/event-service.js';
 import type * as Whole from '../../monitoring/api/whole-cluster.js';
 import type { AuditLog } from '../../monitoring/audit/audit-log.js';
 import type { Caller } from '../../monitoring/audit/caller.js';
@@ -105,6 +106,7 @@ export interface WholeCluster extends ReceiverStore {
 export interface RestOfCluster {
   readonly partition: number;
   partitions(): number;
+  readonly shared?: ClusterAlerts | undefined;
   readonly ranges: Pick<BucketRanges, 'status' | 'move' | 'split' | 'membersOf' | 'uploadTotals'>;
   /** Has another partition answer a request by itself. */
   ask(partition: number, request: Readonly<Record<string, unknown>> & { readonly verb: string }): Promise<unknown>;

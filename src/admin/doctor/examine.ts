@@ -34,6 +34,8 @@ export interface Evidence {
   readonly backupKeys: ReadonlyMap<string, string>;
   /** Says of some disks and backups, by their addresses, why they will not last. */
   readonly fleeting?: ReadonlyMap<string, string>;
+  /** In a cluster: what is wrong with its hosts. */
+  readonly hosts?: readonly { readonly host: string; readonly message: string }[] | undefined;
   /** The names and addresses of this machine. */
   readonly ownHosts?: readonly string[];
 }
@@ -48,13 +50,15 @@ const PERIOD_DAYS: Readonly<Record<Period, number>> = { hourly: 1 / 24, daily: 1
 const HISTORY_DAYS_MIN = 13;
 export const SUGGESTED_SCHEDULE = ['--hourly', '24', '--daily', '30', '--monthly', '12'] as const;
 
+const clusterOf = (partition: string): string => partition.replace(/\.\d+$/, '');
+
 const covered = (message: string): Verdict => ({ state: 'covered', message, command: null, action: null, cause: '' });
 
 function open(cause: string, message: string, command: string | null = null, action: Point['action'] = null): Verdict {
   return { state: 'open', message, command: command && `ostraka ${command}`, action, cause };
 }
 
-function redundancy({ status, now, fleeting }: Evidence): Verdict {
+function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
   const { pool, problems, disks_may_fail: spare = 0, survival } = status;
   const [worst] = problems;
   if (worst !== undefined) {
@@ -67,6 +71,8 @@ function redundancy({ status, now, fleeting }: Evidence): Verdict {
     ]);
     return open(cause, `The pool is ${status.health}. ${worst.message}`, `status ${pool}`, 'disks');
   }
+  for (const { host, message } of hosts)
+    return open(JSON.stringify([hosts, Math.floor(now / DAY_SECONDS)]), `Host "${host}": ${message}`, `cluster status ${clusterOf(pool)}`);
   for (const { path, number } of status.disks.filter((disk) => fleeting?.has(disk.path)))
     return open(path, `The disk ${path} ${fleeting?.get(path)}.`, `disk replace ${pool} ${number} NEW`, 'disks');
   const sentence = survivalSentence(status);
@@ -207,8 +213,9 @@ function backupKey({ status: { pool } }: Evidence, name: string, fingerprint: st
   return open(fingerprint, message, `backup sheet ${pool} ${name}`, 'backups');
 }
 
-function alerts({ status: { pool, cluster }, now, receivers }: Evidence): Verdict {
-  const owner = cluster === undefined ? pool : `${cluster.name} --all`;
+function alerts({ status, now, receivers, hosts }: Evidence): Verdict {
+  const cluster = status.cluster?.name ?? (hosts && clusterOf(status.pool));
+  const owner = cluster === undefined ? status.pool : `${cluster} --all`;
   if (typeof receivers === 'string') return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);
   // A disk that has gone is only a warning.
   const wanting = receivers.filter(({ level }) => level !== 'critical');

@@ -54,6 +54,7 @@ async function findings(host: Host): Promise<Finding[]> {
     scheduleFailure: scheduler.task.failure?.message,
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
+    hosts: host.cluster && (host.cluster.shared?.outages().hosts ?? []),
     backupKeys: new Map(backupKeys),
     fleeting: await fleetingPlaces(
       host,

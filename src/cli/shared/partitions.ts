@@ -7,7 +7,7 @@ import { asOperatingError, crashOnBug, ignoreFailure, type OperatingError, refus
 import { partitionName, partitionNames } from '../../cluster/api/partition-name.js';
 import { findDefinition, isPoolName } from '../../config/pool-definition.js';
 import type { Context } from './context.js';
-import { exitCodeOf } from './exit-codes.js';
+import { exitCodeOf, exitCodes } from './exit-codes.js';
 import type { Output } from './output.js';
 import type { Span } from './parameters.js';
 import { askDaemon } from './with-pool.js';
@@ -18,7 +18,8 @@ const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;
 interface Cluster {
   readonly cluster: string;
   readonly partitions: number;
-  readonly scope: 'all' | 'one';
+  /** It is unknown while the node is not running. */
+  readonly scope: 'all' | 'one' | 'unknown';
 }
 
 /** Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell what they can. */
@@ -32,7 +33,7 @@ async function clusterOf(context: Context, pool: string | undefined): Promise<Cl
   const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(unanswered);
   let partitions = 1;
   while (answer === undefined && (await find(partitionName(cluster, partitions)))?.cluster?.name === cluster) partitions++;
-  return answer ?? { cluster, partitions, scope: 'one' };
+  return answer ?? { cluster, partitions, scope: 'unknown' };
 }
 
 /** Returns the name of the pool if the text is `CLUSTER.0`. */
@@ -64,12 +65,13 @@ export async function reachOf(context: Context, title: string, span: Span | unde
     refuse('EINVAL', `pool "${pool}" is only one partition`, `Give the name of its cluster, "${cluster}".`);
   if (cluster !== pool) return {};
   if (asked === 'one') return scope === 'all' ? { partitions: 'one' } : {};
-  if (asked === 'name' && scope === 'one') {
+  if (asked === 'name' && scope !== 'all') {
     const option =
       span === 'single'
         ? `The others are ${cluster}.1 and so on`
         : `For all of them, add --all${/^(lost|quota) /.test(title) ? '-partitions' : ''}`;
-    if (partitions > 1 && span !== 'own') context.output.note(`This covers only partition 0 of ${partitions}. ${option}.`);
+    const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
+    if (partitions > 1 && span !== 'own') context.output.note(`${subject} covers only partition 0 of ${partitions}. ${option}.`);
     return {};
   }
   if (span === 'single' && partitions > 1)
@@ -97,6 +99,8 @@ interface Pass {
   readonly documents: object[];
   readonly failed: Map<string, OperatingError>;
   readonly absent: OperatingError[];
+  /** The exit codes that the runs have set. */
+  readonly codes: number[];
   /** What the runs have returned. */
   readonly marks: Set<unknown>;
 }
@@ -107,7 +111,7 @@ async function runPass(
   pools: readonly string[],
   run: (pool: string, output: Output) => Promise<unknown>,
 ): Promise<Pass> {
-  const pass: Pass = { documents: [], failed: new Map(), absent: [], marks: new Set() };
+  const pass: Pass = { documents: [], failed: new Map(), absent: [], codes: [], marks: new Set() };
   let hasPrinted = false;
   for (const [partition, pool] of pools.entries()) {
     let [json, hasHeading] = ['', pools.length === 1 || span === 'first'];
@@ -119,7 +123,9 @@ async function runPass(
       return text;
     });
     try {
+      process.exitCode = undefined;
       pass.marks.add(await run(pool, own).finally(() => own.endProgress()));
+      pass.codes.push(Number(process.exitCode ?? 0));
       const document: unknown = json === '' ? {} : JSON.parse(json);
       pass.documents.push({ pool, partition, ...(Array.isArray(document) ? { items: document } : (document as object)) });
       if (span === 'first') break;
@@ -149,7 +155,9 @@ export async function runInPartitions(
     output.note('Buckets have changed their partitions meanwhile, so the command runs once more.');
     pass = await runPass(output, span, pools, run);
   }
-  const { documents, failed, absent } = pass;
+  const { documents, failed, absent, codes } = pass;
+  // A fault that remains in one partition matters more than a repair in another.
+  process.exitCode = codes.find((code) => code !== 0 && code !== exitCodes.repaired.code) ?? Math.max(0, ...codes);
   const [first = absent[0], ...rest] = failed.values();
   if (first !== undefined && documents.length === 0 && rest.every(({ message }) => message === first.message) && failed.size !== 1)
     throw first;

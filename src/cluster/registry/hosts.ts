@@ -1,9 +1,13 @@
 /** The hosts of a cluster that `cluster create` has made, and what each says about itself. src/hosts/README.md describes their use. */
 import * as v from 'valibot';
+import type { Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { integer, uuid } from '../../base/data/schemas.js';
+import { ignoreFailure } from '../../base/errors.js';
 import { hostDiskSchema, type HostReport } from '../api/cluster-report.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_KEY } from '../api/keys.js';
+import { HOSTS_REREAD_MS } from '../limits.js';
 import { decodeRecord } from './records.js';
 
 /** A host that rewrites the list keeps the fields that it does not know. */
@@ -85,4 +89,27 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
       problems: [...(own?.problems ?? []), ...(state === 'leaving' ? [LEAVING] : joining === true ? [JOINING] : [])],
     };
   });
+}
+
+export interface HostProblem {
+  readonly host: string;
+  readonly message: string;
+  readonly isFailing: boolean;
+}
+
+/** Returns what the running hosts say is wrong with their stores and their members of etcd. */
+export function hostProblems({ list, states }: Hosts): HostProblem[] {
+  return activeHosts(list).flatMap(({ id, name: host }) => {
+    const { problems = [], health } = states.get(id) ?? {};
+    return problems.length === 0 ? [] : { host, message: problems.join(' '), isFailing: health === 'failing' };
+  });
+}
+
+/** Returns a function that tells the problems of the hosts, as they were a few seconds ago. @throws OperatingError */
+export async function followHostProblems(kv: KeyValueStore, clock: Clock): Promise<() => readonly HostProblem[]> {
+  let hosts = await findHosts(kv);
+  // A cluster has its hosts before it has partitions.
+  if (hosts !== undefined)
+    repeatEvery(clock, HOSTS_REREAD_MS, async () => void (hosts = (await findHosts(kv).catch(ignoreFailure)) ?? hosts));
+  return () => (hosts === undefined ? [] : hostProblems(hosts));
 }

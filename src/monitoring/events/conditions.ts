@@ -209,7 +209,7 @@ export function endingOf(key: string, trouble: EventState['troubles'][string], s
       message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.`,
     };
   }
-  if (topic === 'node' || topic === 'partition' || (topic !== undefined && topic in TARGET_TROUBLES))
+  if (topic === 'node' || topic === 'host' || topic === 'partition' || (topic !== undefined && topic in TARGET_TROUBLES))
     return { kind: 'resolved', message: `This problem is over: ${trouble.message}` };
   const disk = status.disks.find((each) => each.id === id);
   const health = `The pool's health is ${status.health}.`;
@@ -226,6 +226,8 @@ export function endingOf(key: string, trouble: EventState['troubles'][string], s
 export interface ClusterOutages {
   readonly nodes: readonly string[];
   readonly partitions: readonly number[];
+  /** A host's store has its own receivers, which the operator of a cluster need not know of. */
+  readonly hosts: readonly { readonly host: string; readonly message: string; readonly isFailing: boolean }[];
   /** Only one leader reports them. Another keeps what it has reported earlier open until it is over. */
   readonly reports: boolean;
 }
@@ -237,6 +239,10 @@ export function clusterConditions(outages: ClusterOutages | undefined): Conditio
     conditions.set(key, outages?.reports ? { ...event, settleMs: SLOW_SETTLE_MS } : 'unknown');
   for (const node of outages?.nodes ?? [])
     add(`node:${node}`, { kind: 'node-offline', severity: 'warning', message: `Node "${node}" of the cluster is offline.` });
+  for (const { host, message, isFailing } of outages?.hosts ?? []) {
+    const severity = isFailing ? 'critical' : 'warning';
+    add(`host:${host}/${severity}`, { kind: 'host-problem', severity, message: `Host "${host}" of the cluster: ${message}` });
+  }
   for (const number of outages?.partitions ?? [])
     add(`partition:${number}`, {
       kind: 'partition-unserved',

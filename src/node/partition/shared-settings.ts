@@ -11,6 +11,7 @@ import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { SETTINGS_PREFIX } from '../../cluster/api/keys.js';
 import { decodeRecord, encodeRecord } from '../../cluster/registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../cluster/registry/registry.js';
+import type { HostProblem } from '../../cluster/registry/hosts.js';
 import { scopeOf, type Scope } from '../../cluster/registry/scope.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../config/s3-settings.js';
@@ -92,7 +93,12 @@ export interface SharedWithLeader extends ClusterAlerts {
 }
 
 /** The view keeps its last copy of the registry, so alerts are sent even while etcd is away. */
-export function sharedWithLeader(view: WatchedCluster, keys: PoolKeys | undefined, partition: number): SharedWithLeader {
+export function sharedWithLeader(
+  view: WatchedCluster,
+  keys: PoolKeys | undefined,
+  partition: number,
+  hosts: () => readonly HostProblem[] = () => [],
+): SharedWithLeader {
   const isServed = (each: number): boolean => view.leaderOf(each) !== undefined;
   return {
     receivers: () => sharedReceivers(view.registry, keys),
@@ -101,6 +107,7 @@ export function sharedWithLeader(view: WatchedCluster, keys: PoolKeys | undefine
     outages: () => ({
       nodes: [...view.registry.nodes.keys()].filter((node) => !view.registry.alive.has(node)),
       partitions: partitionsOf(view).filter((each) => !isServed(each)),
+      hosts: hosts(),
       reports: view.failure === undefined && partitionsOf(view).find(isServed) === partition,
     }),
   };

@@ -9,6 +9,7 @@ import { findHosts, hostReports } from '../../cluster/registry/hosts.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
 import { holderReports } from '../../cluster/registry/report.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
+import { backupGaps } from '../../monitoring/api/backup-gaps.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import type { ClusterStatus, PartitionStatus } from '../../monitoring/api/whole-cluster.js';
 
@@ -41,19 +42,14 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
   const hosts = known === undefined ? [] : hostReports(known);
   // A partition learns only by reading that a store has lost shards.
   const failing = hosts.filter(({ health }) => health === 'failing').length;
-  /** The names of the backups that copy all of a partition. */
-  const backupsOf = new Map<number, string[]>();
+  const backupsOf = new Map<number, StatusReport['backups']>();
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
     const leader = view.leaderOf(partition)?.name ?? null;
     const lagging = holderReports(registry, partition).flatMap(({ node, state }) => (state === 'behind' && node !== leader ? node : []));
     const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
       const { health, problems, used_bytes, dedup, objects, snapshots, backups, disks_may_fail = null } = await askLeader(peers, partition);
-      if (backups)
-        backupsOf.set(
-          partition,
-          backups.flatMap(({ name, path }) => (path === '/' ? name : [])),
-        );
+      backupsOf.set(partition, backups);
       return {
         ...place,
         health,
@@ -80,10 +76,13 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
     }
   };
   const answers = await Promise.all(partitionsOf(view).map(statusOf));
-  const hasBackup = [...backupsOf.values()].some((names) => names.length > 0);
-  const partitions = answers.map((each): PartitionStatus => {
-    if (!hasBackup || backupsOf.get(each.partition)?.length !== 0) return each;
-    const message = `This partition has no backup, although others have one. "ostraka backup add ${config.name} NAME --all" covers all.`;
+  const gaps = backupGaps(
+    config.name,
+    answers.map(({ partition }) => backupsOf.get(partition)),
+  );
+  const partitions = answers.map((each, at): PartitionStatus => {
+    const message = gaps[at];
+    if (message === undefined) return each;
     const problems = [...each.problems, { code: 'no-backup', health: 'degraded', message } as const];
     return { ...each, health: each.health === 'good' ? 'degraded' : each.health, problems };
   });

@@ -144,9 +144,22 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     await ostraka('backup', 'remove', `${CLUSTER}.1`, 'far');
     const { code, stdout } = await node.ostraka(['backup', 'run', CLUSTER, 'far', '--json'], true);
     t.not(code, 0);
+    t.match(await node.ostraka(['cluster', 'status', CLUSTER, '--check'], true), {
+      code: 7,
+      stdout: /near\.1: This partition has no backup at/,
+    });
     t.match(JSON.parse(stdout), { partitions: [{ partition: 0 }, { partition: 2 }], failed: [{ pool: `${CLUSTER}.1` }] });
     await ostraka('backup', 'remove', CLUSTER, 'far');
     t.notMatch((await ostraka('backup', 'list', CLUSTER)).stdout, /far/);
+  });
+  await t.test('the name of a partition limits doctor', async (t) => {
+    await ostraka('doctor', `${CLUSTER}.1`, '--dismiss', 'backup');
+    const { stdout } = await node.ostraka(['doctor', CLUSTER, '--json'], true);
+    const { points } = JSON.parse(stdout) as { points: { id: string; state: string }[] };
+    t.same(
+      points.flatMap(({ id, state }) => (id === 'backup' ? state : [])),
+      ['open', 'dismissed', 'open'],
+    );
   });
   t.notMatch(await node.logs(), /internal error/);
 });

@@ -61,6 +61,9 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
     const found = await status();
     t.match(found, { health: 'endangered', partitions: [{ disks_may_fail: 0 }, { disks_may_fail: 0 }] });
     t.match(JSON.stringify(found.host_problems), /"h4","message":"[^"]*too few intact shards/);
+    const printed = async (command: string): Promise<string> => (await machines.run('h1', `ostraka ${command} big --json`, true)).stdout;
+    await until('doctor knows it', async () => (await printed('doctor')).includes('Host \\"h4\\"'), WAIT_MS);
+    await until('it is an event', async () => (await printed('events')).includes('host-problem'), WAIT_MS);
     await machines.run('h1', 'ostraka scrub big --cancel');
     await healthy();
   });

@@ -6,6 +6,7 @@ import { readClusterReport, readEtcdReports } from '../../../cluster/registry/re
 import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../config/pool-definition.js';
 import { findHost, knownHosts, refuseRemoved } from '../../../hosts/host.js';
+import { backupGaps } from '../../../monitoring/api/backup-gaps.js';
 import type { PoolHealth, StatusReport } from '../../../monitoring/api/status-report.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
@@ -31,7 +32,7 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
   if (host !== undefined) refuseRemoved(host, await knownHosts(host));
   const target = remote ? undefined : await findCluster(folders, pool, given);
   const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(failsCheck(check));
-  const partitions = await Promise.all(
+  const answers = await Promise.all(
     report.partitions.map(async (partition): Promise<PartitionHealth> => {
       if (!partition.ready) return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
       const answer = remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
@@ -41,6 +42,16 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
       return { ...partition, health, problems, used_bytes, backups, replicas, targets };
     }),
   );
+  const gaps = backupGaps(
+    report.name,
+    answers.map(({ backups }) => backups),
+  );
+  const partitions = answers.map((each, at): PartitionHealth => {
+    const gap = gaps[at];
+    return gap === undefined
+      ? each
+      : { ...each, health: each.health === 'good' ? 'degraded' : each.health, problems: [...each.problems, gap] };
+  });
   print(output, report, partitions);
   const isSound = ({ health, problems }: HostReport): boolean => health === 'good' && problems.length === 0;
   const online = [...report.etcd, ...report.nodes].every((each) => each.online) && (report.hosts ?? []).every(isSound);

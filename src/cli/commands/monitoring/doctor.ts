@@ -1,5 +1,5 @@
 /** `ostraka doctor`: shows what could still lose a pool's files, and what to do about it. */
-import type { DoctorReport, Point } from '../../../admin/doctor/report.js';
+import { doctorReport, type DoctorReport, type Point } from '../../../admin/doctor/report.js';
 import { THREATS } from '../../../admin/doctor/threats.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
@@ -30,6 +30,7 @@ export function printDoctor(output: Output, pool: string, { points, open }: Doct
 }
 
 export const doctor = remoteCommand('doctor', "show what could still lose a pool's files, and what to do about it", {
+  span: 'own',
   takes: {
     ...POOL,
     '--dismiss <POINT>': repeated('accept an open point, until its cause changes'),
@@ -41,7 +42,7 @@ fault that nobody hears of. A point is covered by what the pool has observed,
 and not by a setting alone. The exit code is 7 while a point is open, unless an
 option has changed one.`,
   examples: ['photos', 'photos --dismiss off-site'],
-}).action(async ({ output, pool, open }, { dismiss = [], undismiss = [] }) => {
+}).action(async ({ output, pool, partitions, open }, { dismiss = [], undismiss = [] }) => {
   const changes = [...dismiss.map((id) => ({ id, dismissed: true })), ...undismiss.map((id) => ({ id, dismissed: false }))];
   const report = await open(
     async (client) => {
@@ -49,10 +50,13 @@ option has changed one.`,
         if (isErrno(thrown, 'EPROTO')) refuse('ENOTSUP', 'the running daemon is of an earlier version', `Run "ostraka restart ${pool}".`);
         throw thrown;
       });
-      const unknown = changes.find(({ id }) => !answer.points.some((point) => point.id === id && point.state !== 'covered'));
+      const named = /\.(\d+)$/.exec(pool)?.[1] ?? (partitions === 'one' ? 0 : undefined);
+      const partition = answer.points.find((point) => point.partition === Number(named))?.partition;
+      const own = (): Point[] => answer.points.filter((point) => partition === undefined || point.partition === partition);
+      const unknown = changes.find(({ id }) => !own().some((point) => point.id === id && point.state !== 'covered'));
       if (unknown !== undefined) refuse('ENOENT', `the point "${unknown.id}" is not open`, `"ostraka doctor ${pool}" lists the points.`);
-      for (const change of changes) answer = await client.request({ verb: 'doctor-dismiss', ...change });
-      return answer;
+      for (const change of changes) answer = await client.request({ verb: 'doctor-dismiss', ...change, partition });
+      return doctorReport(own());
     },
     { quiet: changes.length === 0 },
   );
