@@ -95,7 +95,7 @@ void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), time
     t.ok(LARGE.equals(await readFile(join(folder, 'z-large'))));
     await t.rejects(writeFile(join(folder, 'z-new'), ''), { code: 'EROFS' });
     await ostraka('unmount', node.mountpoint);
-    await t.rejects(ostraka('snapshot', 'restore', CLUSTER, 'before', `/${Bucket}/z-large`), /split or moving/);
+    await t.resolves(ostraka('snapshot', 'restore', CLUSTER, 'before', `/${Bucket}/z-large`));
     await ostraka('snapshot', 'restore', CLUSTER, 'before', `/${Bucket}/z-large`, '--to', '/restored');
     await node.ostraka(['snapshot', 'rollback', POOLS[1], 'before', '--yes'], true);
     t.ok(await isWhole('z-large'), 'a rollback leaves the bucket alone');
