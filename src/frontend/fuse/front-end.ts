@@ -57,6 +57,8 @@ export interface FrontEndOptions extends FlagOptions {
   readonly log: Log;
   /** Schedules dropping the kernel's cached pages and attributes of this inode. */
   readonly invalidate: (ino: Ino) => void;
+  /** Returns true if that is scheduled, and not done. */
+  readonly awaitsInvalidation?: (ino: Ino) => boolean;
   /** Tests whether a thread is about to die. The default asks the kernel. */
   readonly isDying?: (thread: number) => Promise<boolean>;
   /** Makes the kernel write back and drop this inode's cached content or listing. Never rejects. The default does nothing. */
@@ -158,6 +160,7 @@ export class FuseFrontEnd {
         this.#writeBytes += bytes;
       },
       writebackFailed: options.invalidate,
+      awaitsInvalidation: options.awaitsInvalidation ?? (() => false),
       dropPages: (ino) => this.#waitForKernel(options.dropPages, ino),
       dropAttributes: (ino) => this.#waitForKernel(options.dropAttributes, ino),
       dropName: options.dropName ?? (() => undefined),

@@ -198,6 +198,7 @@ export class FuseMount implements Mount {
       invalidate: (ino) => {
         this.forget(ino);
       },
+      awaitsInvalidation: (ino) => this.#invalidations.has(ino),
       // Invalidation is the only way to make the kernel write back.
       dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreFailure),
       dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreFailure),

@@ -24,6 +24,10 @@ export class Invalidations {
     this.#next();
   }
 
+  has(ino: number): boolean {
+    return this.#waiting.has(ino) || this.#running.has(ino);
+  }
+
   /** Resolves when no invalidation is queued or running. */
   idle(): Promise<void> {
     if (this.#waiting.size + this.#running.size === 0) return Promise.resolve();

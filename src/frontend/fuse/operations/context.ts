@@ -42,6 +42,8 @@ export interface Context {
   writing(bytes: number): void;
   /** Reports that a write-back to this inode failed, so that the kernel's cache of it must be dropped. */
   writebackFailed(ino: Ino): void;
+  /** Returns true while the kernel may still have pages of this inode that must be dropped. */
+  awaitsInvalidation(ino: Ino): boolean;
   /** Makes the kernel write back and drop this inode's cached content or listing. */
   dropPages(ino: Ino): Promise<void>;
   /** Makes the kernel forget the cached attributes of this inode. It takes no lock, so a request on the inode may wait for it. */

@@ -47,8 +47,8 @@ function directNearQuota(context: Context, ino: Ino, flags: number): number {
 function cachingOf(context: Context, ino: Ino, flags: number): number {
   const { namespace } = context;
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
-  // All writes pass through the kernel, so its cache stays valid unless a lock has refused some.
-  const kept = namespace.distrustsCache?.(ino) === true ? 0 : OpenReplyFlag.KEEP_CACHE;
+  // All writes pass through the kernel, so its cache stays valid unless some were refused.
+  const kept = namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino) ? 0 : OpenReplyFlag.KEEP_CACHE;
   // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
   // Other descriptors keep the cache, which shared mappings need.
   return kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags));
