@@ -28,6 +28,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
     lock: ['protect files from any change until a time', async () => (await import('./commands/pools/lock.js')).lock],
     class: ['give files their own code and disks', async () => (await import('./commands/maintenance/class.js')).storageClass],
     dedup: ['store equal data once', async () => (await import('./commands/maintenance/dedup.js')).dedup],
+    compact: ['free the space of overwritten data now', async () => (await import('./commands/maintenance/compact.js')).compact],
     where: ['show which disks a file is on', async () => (await import('./commands/pools/where.js')).where],
     sync: ['wait until everything written is durable', async () => (await import('./commands/pools/sync.js')).sync],
   },

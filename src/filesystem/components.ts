@@ -24,6 +24,8 @@ import { ChunkMemory } from '../namespace/inodes/memory.js';
 import { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import type { NamespaceOptions } from './options.js';
 import { Packer } from '../namespace/packing/packer.js';
+import { Repacker, type RepackerOptions } from '../namespace/packing/repacker.js';
+import { Meter } from '../namespace/usage/meter.js';
 import { Ranges } from '../namespace/files/ranges.js';
 import { Reader } from '../namespace/read/reader.js';
 import { OwnerQuotaKeeper } from '../namespace/tree/owner-quota-keeper.js';
@@ -77,8 +79,9 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, tasks, unsaved };
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
   const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
-  const rewriting = { ...common, activeInodes, pins, kept, newWriteBackId: () => writeBack.newWriteBackId() };
-  const packer = new Packer(rewriting);
+  const meter = new Meter({ ...common, stopped, previousEpoch: options.previousEpoch });
+  const rewriting = { ...common, activeInodes, pins, kept, meter, newWriteBackId: () => writeBack.newWriteBackId() };
+  const { packer, repacker } = packersOf({ ...rewriting, stopped });
   const committer = new Committer({
     ...common,
     memory,
@@ -100,6 +103,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });
   const objects = new PoolObjects({ ...common, ...parts, outbox, random, secrets, lockedFiles, stopped, checkWritable, beforeFeature });
   const scheduler = new CommitScheduler(writeBack, committer, budget, tasks, clock, settings);
+  writeBack.commitOverwrites = () => scheduler.commitOverwrites(activeInodes.all());
   const { changes, buckets, keyTree } = objects;
   const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
   const quotas = new QuotaKeeper({ metadataStore, clock, tasks, stopped, assignParts: () => objects.uploads.assignQuotas() });
@@ -137,6 +141,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     windows,
     writeBack,
     packer,
+    repacker,
+    meter,
     fetcher,
     files,
     directories,
@@ -149,6 +155,15 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     xattrs,
     takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),
   };
+}
+
+function packersOf(options: RepackerOptions): { packer: Packer; repacker: Repacker } {
+  const repacker = new Repacker(options);
+  options.metadataStore.onUsage = (isUnmeasured) => {
+    if (isUnmeasured) options.meter.wake();
+    repacker.wake();
+  };
+  return { packer: new Packer({ ...options, repacker }), repacker };
 }
 
 function windowPool({ storage, settings, clock }: NamespaceOptions): BufferPool {

@@ -81,9 +81,13 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     if (inherited !== undefined) await this.takeover.take(inherited);
     const isNew = damage === undefined && this.metadataStore.counters.inodes === 0;
     if (readOnly && isNew) this.#components.activeInodes.emptyRoot = newRoot(clock.now());
+    await this.meter.survey.load();
+    // A read-only session begins an epoch too, and the next one would take that for the work of an earlier release.
+    if (readOnly && this.#options.index.writable && this.meter.survey.isComplete && !isNew) await this.meter.survey.begin();
     if (readOnly) return;
     this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.metadataStore, blob, clock));
     await initialiseNamespace(this.metadataStore, clock);
+    await this.meter.survey.begin();
     const cuts = await finishCuts(this.metadataStore, clock);
     const { activeInodes, linkedLocks } = this.#components;
     const once = (name: string, what: string, step: () => Promise<void>): void =>
@@ -99,6 +103,8 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     this.mirrors.resume();
     once('lock-survey', 'survey of locks', () => linkedLocks.start());
     this.packer.start();
+    this.repacker.start();
+    await this.meter.start();
     this.outbox.start();
     this.objects.keyMover.start(inherited !== undefined);
     if (this.metadataStore.features.has('classes')) this.classes.resume();

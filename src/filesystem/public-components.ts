@@ -17,6 +17,8 @@ export class PublicComponents {
   readonly lostExtents: Components['lostExtents'];
   readonly oldState: Components['oldState'];
   readonly packer: Components['packer'];
+  readonly repacker: Components['repacker'];
+  readonly meter: Components['meter'];
   /** Callers use it to wait until quota counting has finished; `setQuota` and `clearQuota` change quotas. */
   readonly quotas: Components['quotas'];
   readonly ownerQuotas: Components['ownerQuotas'];
@@ -49,6 +51,8 @@ export class PublicComponents {
     this.lostExtents = components.lostExtents;
     this.oldState = components.oldState;
     this.packer = components.packer;
+    this.repacker = components.repacker;
+    this.meter = components.meter;
     this.quotas = components.quotas;
     this.ownerQuotas = components.ownerQuotas;
     this.activity = components.activity;

@@ -96,34 +96,45 @@ export const PACK_IDLE_MS = 2000;
 export const PACK_LACKING_BYTES_MIN = 256 * MiB;
 /** The content of small files that stays in memory between commit and packing, so that the packer need not read it from the index. */
 export const FRESH_BYTES_MAX = 4 * MiB;
-/** A pack is repacked when less than this share of it is referenced. */
-export const REPACK_LIVE_SHARE = 0.5;
-/** The packs that are counted at one time, at about 200 bytes each. It exceeds the number of packs between two files of one pack. */
-export const REPACK_BLOBS_MAX = 4096;
-/** The sparse packs whose further extents may be anywhere, at about 500 bytes each. */
-export const REPACK_DISTANT_BLOBS_MAX = 32_768;
-/** The offsets of a full blob at which the repacker tests whether overlapping extents cover it: one in 4 KiB. */
-export const REPACK_SAMPLES = 2048;
-/** A scan for sparse packs is worthwhile after this many references, or this share of all files, were dropped from blobs in use. */
-export const REPACK_DROPS_MIN = 256;
-export const REPACK_DROPS_SHARE = 0.01;
-/** The least time between two such scans, and before the first one after a start, when earlier deletions are unknown. */
+/** Sparse blobs are ordered in this many ranks. A blob is not repacked to gain less than one rank's share of its space. */
+export const REPACK_RANKS = 32;
+/** Little used data is collected until each shard has this size. Its header and padding then take at most 1.6 %. */
+export const REPACKED_SHARD_BYTES_MIN = 512 * KiB;
+/** The sparse blobs that are examined for one new blob, and the unreadable ones that are remembered. Only damage exhausts it. */
+export const REPACK_EXAMINED_MAX = 65_536;
+/** An unreadable blob is tried again after this time. */
+export const REPACK_RETRY_MS = 60_000;
+/** The repacker keeps this share of a pool free, or this share of its free and reclaimable space if that is less. */
+export const FREE_SHARE_OF_POOL = 0.1;
+export const FREE_SHARE_OF_UNUSED = 0.25;
+/** It compares the free space with that target this soon after a change, and at this interval, because other programs use space too. */
+export const RECLAIM_DELAY_MS = 200;
+export const RECLAIM_POLL_MS = 60_000;
+/** A batch of rewrites takes this many times as long as the index backup that frees its old blobs, if there is room for that. */
+export const RELEASE_TIME_FACTOR = 2;
+/** The meter starts this long after a change, so that a blob that changes often is measured once. It takes this share of the time. */
+export const MEASURE_DELAY_MS = 1000;
+export const MEASURE_SHARE = 0.2;
+/** The blobs that it measures between two pauses. Each takes up to a few milliseconds. */
+export const MEASURE_STEP_BLOBS = 8;
+/** Blobs that several partitions use are measured again at this interval, and at the shorter one while writes find no room. */
+export const SHARED_MEASURE_INTERVAL_MS = 24 * 3_600_000;
+export const SHARED_MEASURE_URGENT_MS = 60_000;
+/** The time between two passes that defragment files and repack the blobs that are at most half in use. */
 export const REPACK_INTERVAL_MS = 300_000;
 /** The same interval while small writes never pause, as with a database. */
 export const REPACK_BUSY_INTERVAL_MS = 1_800_000;
 /** A window is defragmented if it has this many extents, small ones on average, and the result has FRAGMENTS_PER_RUN_MIN times fewer. */
 export const FRAGMENTS_MIN = 16;
 export const FRAGMENTS_PER_RUN_MIN = 4;
-/** The most that one scan defragments, in bytes and as a share of the free space. The old blobs are freed only later. */
+/** The most that one pass defragments, in bytes and as a share of the free and reclaimable space. The old blobs are freed only later. */
 export const DEFRAGMENTED_BYTES_MAX = 1024 * MiB;
 export const DEFRAGMENTED_FREE_SHARE = 0.25;
-/** The blobs of one file that are counted at a time, at about 150 bytes each. */
-export const FRAGMENTED_BLOBS_MAX = 32_768;
 /** Data that shares more than this fraction with copies of the file is not defragmented. */
 export const SHARED_BYTES_SHARE = 0.25;
-/** The extents that the repacker reads concurrently. */
+/** The extents that the defragmenter reads concurrently. */
 export const REPACK_READS_MAX = 16;
-/** The pause between two steps of a scan. A step takes a few milliseconds. */
+/** The pause between two steps of the defragmenter. A step takes a few milliseconds. */
 export const REPACK_PAUSE_MS = 5;
 /** The inodes for which the total size of the extended attributes is cached. */
 export const XATTR_TOTALS_MAX = 1024;
@@ -188,7 +199,7 @@ export const MIRROR_POLL_MS = 50;
 
 /** The storage classes of a pool. The free space of each is computed every second while data is written. */
 export const CLASSES_MAX = 32;
-/** The blobs of one batch of a conversion, and their extents at about 400 bytes each. A batch of shared blobs may cost a scan of all extents. */
+/** The blobs of one batch of a conversion, and their extents at about 400 bytes each. */
 export const CONVERT_BLOBS_MAX = 8192;
 export const CONVERT_EXTENTS_MAX = 32_768;
 /** The extents that a conversion reads at a time. Inline ones have up to 128 KiB each. */

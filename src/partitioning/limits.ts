@@ -17,3 +17,5 @@ export const MOVE_BATCH_BYTES = 1 * MiB;
 export const MIDDLE_SAMPLES = 1024;
 /** The files that one transaction removes after they have moved. */
 export const MOVE_REMOVALS = 64;
+/** After the other partitions had no space to reclaim, writes to a full cluster fail for this long without asking them again. */
+export const RECLAIM_ELSEWHERE_PAUSE_MS = 1000;

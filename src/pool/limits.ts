@@ -44,6 +44,12 @@ export const KEPT_BLOBS_PLACED_MS = 25 * 3_600_000;
 export const RENEWAL_PAUSE_MS = 30_000;
 export const RENEWAL_PAUSE_FACTOR = 20;
 
+/** The next index backup is expected to be this much larger than the newest. */
+export const BACKUP_GROWTH = 1.25;
+/** It is expected to take at least this much for each inode, and this share of the data, which allows 160 bytes for each full blob. */
+export const BACKUP_BYTES_PER_INODE = 100;
+export const BACKUP_SHARE_OF_DATA = 1 / 50_000;
+
 /** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
 export const CONVERT_RETRY_SECONDS = 600;
 export const CONVERT_CANCELLED_SECONDS = 24 * 3600;

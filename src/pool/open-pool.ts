@@ -421,6 +421,7 @@ class PoolOpener {
       log,
       settings: new LiveSettings(inForce),
       epoch: quorum.epoch,
+      previousEpoch: must(this.#recovered, 'the log is open').point.epoch,
       // An external log takes its checkpoints without notice.
       backedUpBelow: quorum.external === undefined && quorum.writable ? makeBlobId(quorum.epoch, 0) : Infinity,
       readOnly,

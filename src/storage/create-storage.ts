@@ -171,7 +171,8 @@ class BlobStorage implements Storage {
     return sourceOf(this.#pool, location, bytes);
   }
 
-  async #write(blob: BlobId, { fields, data }: Encoded, { k, m, storageClass }: BlobProfile, streamed: boolean): Promise<StoredBlob> {
+  async #write(blob: BlobId, { fields, data }: Encoded, profile: BlobProfile, streamed: boolean): Promise<StoredBlob> {
+    const { k, m, storageClass, usesReserve } = profile;
     const shards = Array.from({ length: k + m }, (_, shard) => shard);
     const location: Location = { blob, ...fields, k, m, shards: shards.map(() => MISSING), ...(storageClass > 0 && { storageClass }) };
     const { stripeIo, poolId } = this.#pool.options;
@@ -179,7 +180,7 @@ class BlobStorage implements Storage {
     const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
     const fill: Fill = (records, watch) =>
       stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
-    const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed, digests: () => digests });
+    const result = await this.#writer.write({ purpose: 'store', usesReserve, location, shards, fill, streamed, digests: () => digests });
     return stored(result.blob.location);
   }
 
@@ -324,6 +325,10 @@ class BlobStorage implements Storage {
 
   capacity(fresh = false, storageClass = 0): Promise<PoolCapacity> {
     return this.#run(() => this.#pool.space.capacity(this.#pool.classes.get(storageClass), fresh));
+  }
+
+  reserveForIndexBackup(bytes: number): void {
+    this.#pool.space.indexBackupBytes = bytes;
   }
 
   indexRoomBytes(): Promise<number> {

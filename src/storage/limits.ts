@@ -23,6 +23,8 @@ export const SEGMENT_PREALLOCATE_BYTES = 64 * MiB;
 export const DISK_RESERVE_BYTES_MAX = 1 * GiB;
 /** The smallest reserve, which holds two log files. A very small disk reserves an eighth of its size instead. */
 export const DISK_RESERVE_BYTES_MIN = 64 * MiB;
+/** The fraction of the reserve that a repack leaves for the log, the replica and an index backup. */
+export const REPACK_RESERVE_LEFT = 0.25;
 /** The largest read of a segment scan. The scan crosses runs of zeros in steps of this size. */
 export const SCAN_READ_BYTES_MAX = 1 * MiB;
 /** A scan verifies small records in ranges of this size, one range ahead of its caller. Scrub paces itself in such steps. */

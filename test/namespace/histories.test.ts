@@ -52,11 +52,12 @@ for (const seed of [1, 2, 3, 4, 5, 6, 7, 1002, ...moreSeeds()]) {
     await checkRows(pool.index);
     await history.removeAll();
     await pool.namespace.packer.packAll();
+    await pool.namespace.packer.repackAll();
     await pool.namespace.close();
     await collectAll(pool);
     const left = await checkRows(pool.index);
     test.same([...left.inodes.keys()], [1], 'the root is left');
-    test.same([...(await rowsByTable(pool.index)).keys()].sort(), ['c', 'i'], 'and no row of anything else');
+    test.same([...(await rowsByTable(pool.index)).keys()].sort(), ['c', 'i', 's'], 'and no row of anything else');
     test.equal(pool.storage.blobs.size, 0, 'no blob is left');
     const { usedBytes, dirtyBytes, openHandles, activeInodes, pinnedBlobs } = pool.namespace.status();
     test.same(

@@ -93,12 +93,10 @@ t.test('sparse packs stay what they are', async (test) => {
   for (let file = 20; file < 200; file++) if (file % 10 !== 0) await namespace.unlink(ROOT, `f${file}`, root);
   await collect(pool);
   const { usedBytes, stores } = storage;
-  const drops = namespace.metadataStore.partialDrops;
   storage.lacking = true;
   storage.missing = [0];
   test.same(await namespace.packer.repackAll(), NOTHING);
   test.equal(storage.stores, stores);
-  test.equal(namespace.metadataStore.partialDrops, drops, 'it remains to be done');
   // The first to find out may be the pack itself.
   storage.lacking = false;
   await namespace.packer.repackAll();

@@ -40,6 +40,8 @@ export class MemoryStorage implements Storage {
   readonly blobs = new Map<BlobId, Kept>();
   epoch = 1;
   capacityBytes = 2 ** 40;
+  /** What a repack may use beyond the capacity. */
+  reserveBytes = 0;
   indexRoom = Infinity;
   /** The next so many stores fail with this. */
   failStores: { count: number; code: ErrnoName } = { count: 0, code: 'EIO' };
@@ -139,7 +141,7 @@ export class MemoryStorage implements Storage {
     return location;
   }
 
-  async store(data: Uint8Array, _streamed?: boolean, { storageClass, k, m } = this.profileOf(0)): Promise<StoredBlob> {
+  async store(data: Uint8Array, _streamed?: boolean, { storageClass, k, m, usesReserve } = this.profileOf(0)): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, `blob of ${data.length} bytes`);
     this.stores++;
     this.#inFlight++;
@@ -157,7 +159,8 @@ export class MemoryStorage implements Storage {
       this.failStores.count--;
       throw new OperatingError(this.failStores.code, 'told to fail');
     }
-    if (this.usedBytes + data.length > this.capacityBytes) throw new OperatingError('ENOSPC', 'full');
+    if (this.usedBytes + data.length > this.capacityBytes + (usesReserve ? this.reserveBytes : 0))
+      throw new OperatingError('ENOSPC', 'full');
     const blob = makeBlobId(this.epoch, this.#counter++);
     const shards = Array.from({ length: k + m }, (_, shard) => (this.missing.includes(shard) ? nowhere : this.#place(shard)));
     const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards, ...(storageClass > 0 && { storageClass }) };
@@ -297,6 +300,10 @@ export class MemoryStorage implements Storage {
 
   async freeRecord({ blob, disk, segment, offset }: FoundRecord): Promise<void> {
     this.#drop(blob, { disk, segment, offset });
+  }
+
+  reserveForIndexBackup(): void {
+    // No index backup is stored here.
   }
 
   async capacity(): Promise<PoolCapacity> {

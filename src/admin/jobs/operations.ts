@@ -89,7 +89,7 @@ export const jobOperations = [
     extraScope: { name: 'index-export', when: (request) => request.kind === 'export' && request.action !== 'status' },
     changes: ({ action }) => action !== 'status',
     request: {
-      kind: about('One of scrub, heal, drain, rebalance, convert, dedup, check, snapshot (an index backup) and export.', text),
+      kind: about('One of scrub, heal, drain, rebalance, convert, dedup, compact, check, snapshot (an index backup) and export.', text),
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
       options: about(
         '`rate` in bytes per second; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',

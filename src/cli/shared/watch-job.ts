@@ -14,6 +14,7 @@ import type { ConvertResult } from '../../durability/repair/convert.js';
 import type { DrainResult } from '../../durability/repair/drain.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
+import type { CompactResult } from '../../durability/space/compact.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
 import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { type JobReport, jobReport } from '../../monitoring/api/status-report.js';
@@ -37,6 +38,7 @@ interface Results {
   rebalance: RebalanceResult;
   convert: ConvertResult;
   dedup: DedupResult;
+  compact: CompactResult;
   check: CheckResult;
   snapshot: BackupResult;
   export: ExportResult;

@@ -42,6 +42,7 @@ export async function serveLoans({ pool, leadership, stores, peers, socketOf }: 
     prove: (blob) => service.prove(blob).finally(confirm),
     // The count is only an estimate.
     uses: (origin) => service.uses(origin),
+    reclaim: () => service.reclaim(undefined),
     statement: (page) => service.statement(page).finally(confirm),
     isUndecided: () => service.isUndecided(undefined).finally(confirm),
     // A blob never changes, so only a failure needs a confirmation.

@@ -3,7 +3,7 @@
  * view of the index at one log position, so a pool in use causes no false alarms. Findings about records are confirmed against the current
  * index.
  *
- *   encoding (census) ─▶ names ─▶ objects ─▶ contents ─▶ snapshots ─▶ blobs ─▶ quotas ─▶ counters ─▶ records
+ *   encoding (census) ─▶ names ─▶ objects ─▶ contents ─▶ snapshots ─▶ blobs ─▶ usage ─▶ quotas ─▶ counters ─▶ records
  *
  * `repair` makes the repairs stage by stage, one transaction each, and checks again until nothing more can be repaired. It discards no
  * data: files that have lost their names move to /lost+found. The pool must not be in use during a repair. Any read error ends the check.
@@ -27,6 +27,7 @@ import type { Reading } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
 import { checkClasses } from './classes.js';
 import { checkLocks } from './locks.js';
+import { checkUsage } from './usage.js';
 import { checkVersions } from './versions.js';
 import { checkSnapshots } from './snapshots.js';
 import { checkBorrowedData, checkLoans } from './loans.js';
@@ -107,6 +108,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     begin('blobs', census.rows);
     await checkLoans(reading, findings);
     await checkBlobs(reading, findings, { disks, doubtful: refersDoubtfully(census) });
+    await checkUsage(reading, findings, view.epoch);
     begin('quotas', census.rows);
     await checkQuotas(reading, findings, census);
     await checkCounters(reading, findings, census);

@@ -57,6 +57,8 @@ export const RULES = {
   'endangered-stray': rule('warning', 2),
   'free-in-use': rule('error', 0),
   counters: rule('warning', 3),
+  'space-usage': rule('warning', 3),
+  'space-total': rule('warning', 3),
   'quota-stray': rule('warning', 1),
   'quota-mark': rule('warning', 2),
   'quota-parent': rule('warning', 2),

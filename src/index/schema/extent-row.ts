@@ -17,6 +17,8 @@ export type Extent =
   | { readonly kind: 'inline'; readonly offset: number; readonly bytes: number; readonly data: Buffer }
   | { readonly kind: 'blob'; readonly offset: number; readonly bytes: number; readonly blob: BlobId; readonly blobOffset: number };
 
+export type BlobExtent = Extract<Extent, { kind: 'blob' }>;
+
 const writer = new ByteWriter(64);
 const arena = new Arena();
 

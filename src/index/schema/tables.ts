@@ -11,6 +11,13 @@ const tag = (letter: string): number => letter.charCodeAt(0);
 
 /** Table tags, the first byte of each key. */
 export const TABLES = {
+  sparseBlob: tag('!'),
+  spaceTotals: tag('$'),
+  blobUsage: tag('%'),
+  fragmentedWindow: tag('*'),
+  backReference: tag('>'),
+  unmeasuredBlob: tag('?'),
+  unmeasuredInode: tag('@'),
   chunkHash: tag('#'),
   examined: tag('='),
   origin: tag('<'),

@@ -40,6 +40,7 @@ import {
   parseXattrKey,
   TABLES,
 } from './tables.js';
+import { decodeBackReference, decodeSpaceTotalsRow, decodeUsage, parseSparseBlobKey } from './usage-rows.js';
 import { decodeVersion, decodeVersionLink } from './version-rows.js';
 import { decodeCounters, decodeNumber, decodeWriteBack } from './work-rows.js';
 
@@ -128,6 +129,13 @@ const TRAITS = {
   lent: { ...LOCAL, byInode: false, decode: pair(parseLoanKey, decodeNumber) },
   chunkHash: { ...LOCAL, byInode: false, derived: true, decode: ({ value }) => decodeCopies(value) },
   examined: { ...LOCAL, byInode: false, derived: true, title: 'examined blob', decode: pair(parseBlobKey, decodeNumber) },
+  backReference: { ...LOCAL, byInode: false, derived: true, decode: decodeBackReference },
+  blobUsage: { ...LOCAL, byInode: false, derived: true, decode: pair(parseBlobKey, decodeUsage) },
+  sparseBlob: { ...LOCAL, byInode: false, derived: true, decode: pair(parseSparseBlobKey, decodeNumber) },
+  spaceTotals: { ...LOCAL, byInode: false, derived: true, decode: decodeSpaceTotalsRow },
+  unmeasuredBlob: { ...LOCAL, byInode: false, derived: true, decode: numbers },
+  unmeasuredInode: { ...LOCAL, byInode: false, derived: true, decode: numbers },
+  fragmentedWindow: { ...LOCAL, byInode: false, derived: true, decode: pair(parseExtentKey, decodeNumber) },
   accessKey: { ...LOCAL, byInode: false, decode: decodeAccessKey },
   layout: { ...LOCAL, byInode: false, derived: true, decode: decodeLayoutRow },
   movedLink: { ...LOCAL, byInode: false, derived: true, decode: ({ value }) => decodeNumber(value) },

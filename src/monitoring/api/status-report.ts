@@ -17,6 +17,7 @@ import { compressionReportSchema } from './compression-report.js';
 import { frontEndReportSchema } from './front-end-report.js';
 import { quotasStatusSchema } from './quota-report.js';
 import { s3ReportSchema, consoleReportSchema, uploadsSummarySchema } from './server-report.js';
+import { spaceReportSchema } from './space-report.js';
 
 /**
  * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the daemon died and left
@@ -262,7 +263,8 @@ export const statusReportSchema = v.object({
   /** The total space for user data, after redundancy. This and the used and free bytes are 0 while the pool is closed. */
   usable_bytes: count,
   used_bytes: count,
-  free_bytes: count,
+  free_bytes: about('The space for more data. It includes the reclaimable space, because a write waits for that.', count),
+  space: about('Divides the usable space. Null while the pool is closed.', v.nullish(spaceReportSchema)),
   compression: about('Null while the pool is closed.', v.nullish(compressionReportSchema)),
   dedup: about('Null while the pool is closed.', v.nullish(dedupReportSchema)),
   endangered_blobs: count,

@@ -31,8 +31,8 @@ function summaryOf({ kind, result, done_bytes: bytes }: JobReport): string {
 }
 
 function recordEnd(state: EventState, now: number, status: StatusReport, job: JobReport): void {
-  // A dedup that was cancelled or has left data unshared endangers nothing, and what held it up has its own alert.
-  if (job.kind === 'dedup' && (job.state === 'cancelled' || (job.state === 'failed' && job.result !== null))) return;
+  // A dedup or compact that was cancelled or has left work undone endangers nothing, and what held it up has its own alert.
+  if (['dedup', 'compact'].includes(job.kind) && (job.state === 'cancelled' || (job.state === 'failed' && job.result !== null))) return;
   const key = JOB_TROUBLE + job.kind;
   const repaired = job.kind === 'scrub' ? ((job.result as FullScrubResult | null)?.metadata?.repaired ?? 0) : 0;
   if (repaired > 0) {

@@ -62,6 +62,9 @@ function addSpace(scrape: Scrape, status: StatusReport): void {
   scrape.gauge('usable_bytes', 'The total space for data, after redundancy.', status.usable_bytes);
   scrape.gauge('used_bytes', 'The size of the stored data, before redundancy.', status.used_bytes);
   scrape.gauge('free_bytes', 'The space for more data, after redundancy.', status.free_bytes);
+  const uses = ['live', 'history', 'reclaimable', 'free', 'other'] as const;
+  const perUse = uses.map((use): Series => [{ use }, status.space?.[`${use}_bytes`] ?? null]);
+  scrape.gauge('space_bytes', 'The usable space, divided by its use.', perUse);
   scrape.gauge('inodes', 'The number of files, directories and other inodes.', status.objects);
   scrape.gauge('snapshots', 'The number of snapshots.', status.snapshots?.count);
   scrape.gauge('snapshot_bytes', 'The data that only snapshots hold.', status.snapshots?.bytes);

@@ -36,7 +36,7 @@ export async function reportClasses(
   const facts: ClassFacts[] = [];
   for (const row of defined.all()) {
     const uses = (disk: number): boolean => usesDisk(defined, row, disk);
-    const { usableFreeBytes: freeBytes, refusal } = await space.capacity(row.number);
+    const { availableBytes: freeBytes, refusal } = await space.capacity(row.number);
     reports.push({
       ...describeClass(pool, row),
       ...survival.ofClass(row),

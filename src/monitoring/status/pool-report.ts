@@ -46,6 +46,7 @@ import { type Evidence, SYSTEM_DISK } from './pool-survival.js';
 import { reportQuotas } from './quota-usage.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 import { restoreNotes } from './restore-notes.js';
+import { reportSpace } from './space-status.js';
 import { withUnusableSpace } from './unusable-space.js';
 
 export interface ReportOptions {
@@ -110,7 +111,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
       readOnlyReason: pool.readOnlyReason,
       syncFailure: pool.storage.syncFailure?.message,
       writeRefusal: capacity.refusal?.message,
-      freeBytes: capacity.usableFreeBytes,
+      freeBytes: capacity.availableBytes,
       snapshotBytes: options.snapshots?.bytes,
       endangeredBlobs: endangered,
       lostBlobs: Math.max(lost, (lastHeal?.result as HealResult | undefined)?.unreadableBlobs ?? 0),
@@ -141,7 +142,8 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     voters,
     usable_bytes: capacity.usableBytes,
     used_bytes: status.usedBytes,
-    free_bytes: capacity.usableFreeBytes,
+    free_bytes: capacity.availableBytes,
+    space: await reportSpace(pool.namespace, capacity),
     compression: compressionReport(pool.settings.compressionLevel, counted?.totals),
     dedup: await reportDedup(pool),
     endangered_blobs: endangered,

@@ -64,6 +64,13 @@ export interface LentData {
 /** After a `partial` loss, too few shards are intact, but some ranges may be readable. */
 export type Loss = 'none' | 'partial' | 'total';
 
+export interface BlobUses {
+  readonly extents: number;
+  /** An earlier release does not send it. */
+  readonly bytes?: number;
+  readonly borrowers: number[];
+}
+
 /** What partitions ask each other. Every call may be repeated or arrive late. */
 export interface LoanService {
   origins(blobs: readonly BlobId[]): Promise<BlobOrigin[]>;
@@ -80,8 +87,10 @@ export interface LoanService {
   examine(request: { readonly blobs: readonly BlobId[]; readonly depth: 'headers' | 'frames' | undefined }): Promise<BlobId[]>;
   /** Decides whether data may be given up. @throws OperatingError EBUSY if it may still come back */
   prove(blob: BlobId): Promise<Loss>;
-  /** Counts the called partition's extents in a blob. Only the lender names borrowers. */
-  uses(origin: { readonly lender: number; readonly blob: BlobId }): Promise<{ extents: number; borrowers: number[] }>;
+  /** Counts the called partition's extents in a blob, and the bytes that they cover. Only the lender names borrowers. */
+  uses(origin: { readonly lender: number; readonly blob: BlobId }): Promise<BlobUses>;
+  /** Gains some space for a write of another partition. Resolves with false if there is none to gain. */
+  reclaim(nothing: undefined): Promise<boolean>;
 }
 
 export type LoanCall = <Name extends keyof LoanService>(

@@ -3,7 +3,7 @@ import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import type { RemoteContent } from '../../storage/api/direct.js';
-import type { Storage, StoredBlob } from '../../storage/api/storage.js';
+import type { BlobProfile, Storage, StoredBlob } from '../../storage/api/storage.js';
 import type { BufferPool } from '../../base/data/buffers.js';
 import { readOnlyError } from '../../index/api/index-store.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -42,40 +42,50 @@ export class BlobWriter {
 
   /** Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers in use. */
   gather(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
-    return this.#slots.run(async () => {
-      const buffer = this.#buffers.take();
-      try {
-        let at = 0;
-        for (const part of parts) {
-          buffer.set(part, at);
-          at += part.length;
-        }
-        return await this.#store(buffer.subarray(0, at), storageClass, false);
-      } finally {
-        this.#buffers.give(buffer);
+    return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false)));
+  }
+
+  /** Works like `gather`, for the repacker. It takes no slot and waits for no space, because the writers in the slots may wait for it. */
+  gatherIntoReserve(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
+    return this.#joined(parts, (data) => this.#storeOnce(data, false, { ...this.#storage.profileOf(storageClass), usesReserve: true }));
+  }
+
+  async #joined(parts: readonly Uint8Array[], store: (data: Uint8Array) => Promise<StoredBlob>): Promise<StoredBlob> {
+    const buffer = this.#buffers.take();
+    try {
+      let at = 0;
+      for (const part of parts) {
+        buffer.set(part, at);
+        at += part.length;
       }
-    });
+      return await store(buffer.subarray(0, at));
+    } finally {
+      this.#buffers.give(buffer);
+    }
   }
 
   async #store(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
+    for (;;)
+      try {
+        return await this.#storeOnce(data, streamed, this.#storage.profileOf(storageClass));
+      } catch (thrown) {
+        if (!isErrno(thrown, 'ENOSPC')) throw thrown;
+        // The disks have refused the blob, whatever the last measurement says.
+        const bytes = Math.max(0, this.#space.blobRoomOf(storageClass)) + 1;
+        if (!(await this.#space.reclaim({ bytes, storageClass }))) throw thrown;
+      }
+  }
+
+  async #storeOnce(data: Uint8Array, streamed: boolean, profile: BlobProfile): Promise<StoredBlob> {
     // No row could be committed for the blob, and the packer would strand one with each attempt.
     if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
-    return this.#expect(await this.#stored(data, storageClass, streamed));
+    return this.#expect(await this.#storage.store(data, streamed, profile));
   }
 
   #expect(stored: StoredBlob): StoredBlob {
     this.#metadataStore.locations.expect(stored);
     this.#space.stored(stored.location.bytes);
     return stored;
-  }
-
-  async #stored(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
-    for (;;)
-      try {
-        return await this.#storage.store(data, streamed, this.#storage.profileOf(storageClass));
-      } catch (thrown) {
-        if (!isErrno(thrown, 'ENOSPC') || !(await this.#space.reclaim())) throw thrown;
-      }
   }
 
   /** Queues an unwanted blob for the collector. If that fails, the orphan search of the next start finds it (I10). */

@@ -8,7 +8,7 @@
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { CHANGE_STEP_ROWS, KiB, CHANGE_STEP_BYTES } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { decodeExtent, encodeExtent, sliceExtent } from '../../index/schema/extent-row.js';
+import { decodeExtent, sliceExtent } from '../../index/schema/extent-row.js';
 import { type InodeRow, changedInode } from '../../index/schema/inode-row.js';
 import { extentKey, extentRange, garbageKey, parseExtentKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber, decodeNumber } from '../../index/schema/work-rows.js';
@@ -16,13 +16,10 @@ import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { XATTRS_GENERATION } from '../../index/schema/snapshot-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { type ContentId, deleteExtentRow, putExtentRow } from './extent-rows.js';
 import { clipped, saveRanges, unchangedBytes, unsavedIn } from './saved-ranges.js';
 
-/** Identifies a content. */
-export interface ContentId {
-  readonly ino: number;
-  readonly generation: number;
-}
+export type { ContentId };
 
 /** The result of one step. */
 export interface Step {
@@ -38,16 +35,15 @@ export function extentOfRow(row: Row): Extent {
   return decodeExtent(parseExtentKey(row.key).offset, row.value);
 }
 
-export function putExtent(change: MetadataTransaction, { ino, generation }: ContentId, extent: Extent): void {
-  change.touch(ino);
-  change.put(extentKey(ino, generation, extent.offset), encodeExtent(extent));
-  if (extent.kind === 'blob') change.addReferences(extent.blob, 1);
+export function putExtent(change: MetadataTransaction, content: ContentId, extent: Extent): void {
+  change.touch(content.ino);
+  putExtentRow(change, content, extent);
+  if (extent.offset > 0) change.usage.noteFragment(content.ino, content.generation, extent);
 }
 
-function dropExtent(change: MetadataTransaction, { ino, generation }: ContentId, extent: Extent): void {
-  change.touch(ino);
-  change.delete(extentKey(ino, generation, extent.offset));
-  if (extent.kind === 'blob') change.addReferences(extent.blob, -1);
+function dropExtent(change: MetadataTransaction, content: ContentId, extent: Extent): void {
+  change.touch(content.ino);
+  deleteExtentRow(change, content, extent);
 }
 
 /** Returns the extent that begins before `offset` and extends past it. */
@@ -167,9 +163,7 @@ function dropOverlapping(change: MetadataTransaction, content: ContentId, start:
     if (extent.offset < start) putExtent(change, content, sliceExtent(extent, extent.offset, start));
     if (extentEnd > end) putExtent(change, content, sliceExtent(extent, end, extentEnd));
     reached = Math.min(extentEnd, end);
-    const bytes = reached - Math.max(extent.offset, start);
-    if (extent.kind === 'blob' && bytes < extent.bytes) change.cutBlob(bytes);
-    droppedBytes += bytes;
+    droppedBytes += reached - Math.max(extent.offset, start);
   }
   return { droppedBytes, reached: all ? end : reached, inPlace: extents.length === 1 && extents[0]?.offset === start };
 }

@@ -13,11 +13,13 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore, IndexView } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { referencesOf, lentRange, parseLoanKey } from '../../index/schema/blob-rows.js';
+import { type BlobExtent, GIVEN_UP } from '../../index/schema/extent-row.js';
 import { parseStagedBlobKey, referencesKey, stagedBlobKey, stagedBlobRange, writeBackKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber, encodeWriteBack } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { type ContentId, deleteExtentRow } from './extent-rows.js';
 
 /** The ids of real write-backs contain an epoch, and are never 0. */
 export const KEPT_WRITE_BACK = 0;
@@ -65,10 +67,11 @@ export class KeptBlobs {
     this.#stamp = options.epoch * 2 ** 32;
   }
 
-  /** Drops the reference of an extent whose data moves to another blob. Every rewrite must do that here. */
-  async leave(change: MetadataTransaction, blob: BlobId): Promise<void> {
-    change.addReferences(blob, -1);
-    if (blob >= this.#backedUpBelow) return;
+  /** Deletes an extent whose data moves to another blob. Every rewrite must do that here, before it writes the new extent. */
+  async leave(change: MetadataTransaction, content: ContentId, extent: BlobExtent): Promise<void> {
+    const { blob } = extent;
+    deleteExtentRow(change, content, extent);
+    if (blob === GIVEN_UP || blob >= this.#backedUpBelow) return;
     const [key, stamp] = [keptKey(blob), encodeNumber(this.#stamp)];
     const before = await change.get(key);
     if (before?.equals(stamp) === true) return;

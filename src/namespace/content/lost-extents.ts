@@ -5,11 +5,12 @@
 import type { BlobId } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Row } from '../../index/api/index-store.js';
-import { decodeExtent, encodeExtent, GIVEN_UP } from '../../index/schema/extent-row.js';
-import { blobKey, extentKey, parseExtentKey } from '../../index/schema/tables.js';
+import { decodeExtent, GIVEN_UP } from '../../index/schema/extent-row.js';
+import { blobKey, parseExtentKey } from '../../index/schema/tables.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { BlobWriter } from './blob-writer.js';
+import { putExtentRow } from './extent-rows.js';
 import { type KeptBlobs, usesOf } from './kept-blobs.js';
 
 /** A range of an extent. It has no data if it is lost. */
@@ -82,13 +83,12 @@ export class LostExtents {
     if (old.kind !== 'blob' || (await change.get(key))?.equals(value) !== true) hasChanged();
     exemptFromLocks(change, 'layout');
     if (stored !== undefined) change.registerBlob(stored);
+    await this.options.kept.leave(change, { ino, generation }, old);
     let offset = start;
     for (const piece of pieces) {
-      change.put(extentKey(ino, generation, offset), encodeExtent({ kind: 'blob', offset, ...piece }));
-      change.addReferences(piece.blob, 1);
+      putExtentRow(change, { ino, generation }, { kind: 'blob', offset, ...piece });
       offset += piece.bytes;
     }
-    if (old.blob !== GIVEN_UP) await this.options.kept.leave(change, old.blob);
     change.onCommit(() => this.options.onReplaced(ino));
   }
 }

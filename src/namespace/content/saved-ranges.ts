@@ -6,7 +6,7 @@
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { encodeExtent, sliceExtent, type Extent } from '../../index/schema/extent-row.js';
+import { sliceExtent, type Extent } from '../../index/schema/extent-row.js';
 import { hasName, type InodeRow } from '../../index/schema/inode-row.js';
 import {
   changeKey,
@@ -17,9 +17,10 @@ import {
   savedRangeKey,
   savedRangesPrefix,
 } from '../../index/schema/snapshot-rows.js';
-import { extentKey, inodeKey } from '../../index/schema/tables.js';
+import { inodeKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import { deleteExtentRow, putExtentRow } from './extent-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { SnapshotSet } from '../transactions/snapshot-set.js';
 
@@ -150,18 +151,16 @@ export function saveRanges(change: MetadataTransaction, content: Content, spans:
 }
 
 export function putSavedExtent(change: MetadataTransaction, { ino, generation }: Content, extent: Extent): void {
-  change.put(extentKey(ino, generation, extent.offset), encodeExtent(extent));
+  putExtentRow(change, { ino, generation }, extent);
   change.countSaved(extent.bytes);
-  if (extent.kind === 'blob') change.addReferences(extent.blob, 1);
-  else if (extent.bytes > PACK_EXTENT_BYTES_MIN) {
+  if (extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN) {
     const key = savedPackableKey(ino, generation);
     change.put(key, encodeNumber(0));
     change.onCommit(() => change.snapshots.onPackable(key, extent.bytes));
   }
 }
 
-export function dropSavedExtent(change: MetadataTransaction, { ino, generation }: Content, extent: Extent): void {
-  change.delete(extentKey(ino, generation, extent.offset));
+export function dropSavedExtent(change: MetadataTransaction, content: Content, extent: Extent): void {
+  deleteExtentRow(change, content, extent);
   change.countSaved(-extent.bytes);
-  if (extent.kind === 'blob') change.addReferences(extent.blob, -1);
 }

@@ -4,12 +4,31 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
-import { CAPACITY_AGE_MS } from '../../base/limits.js';
+import { attempt } from '../../base/data/bytes.js';
+import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
+import { isUndecided } from '../../index/schema/pool-rows.js';
+import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { addTotals, decodeSpaceTotalsRow, NO_SPACE, type SpaceTotals } from '../../index/schema/usage-rows.js';
 import type { PoolCapacity, Storage } from '../../storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
+import { diskBytesOf } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
+
+export interface SpaceFigures extends PoolCapacity {
+  /** The user data that fits once the repacker has done its work. A write waits for that, so users see this as the free space. */
+  readonly availableBytes: number;
+}
+
+/** The room that a caller lacks. Without a class, room in any class will do. */
+export interface Need {
+  readonly bytes: number;
+  readonly storageClass: number | undefined;
+}
+
+/** Frees space of one kind, and resolves with true if there was any. */
+type Reclaimer = () => Promise<boolean>;
 
 const BLOCK_BYTES = 4096;
 /** The free inodes that statfs reports. Inode numbers do not run out, but some programs need a figure. */
@@ -19,8 +38,8 @@ const FILES_FREE = 2 ** 32;
  * Returns the statfs(2) figures of a pool.
  * @param dirtyBytes the bytes that are written but not stored yet
  */
-export function statusOf({ usableBytes, usableFreeBytes }: PoolCapacity, dirtyBytes: number, inodes: number): FileSystemStatus {
-  const blocksFree = Math.max(0, Math.floor((usableFreeBytes - dirtyBytes) / BLOCK_BYTES));
+export function statusOf({ usableBytes, availableBytes }: SpaceFigures, dirtyBytes: number, inodes: number): FileSystemStatus {
+  const blocksFree = Math.max(0, Math.floor((availableBytes - dirtyBytes) / BLOCK_BYTES));
   return {
     blockBytes: BLOCK_BYTES,
     blocks: Math.floor(usableBytes / BLOCK_BYTES),
@@ -35,11 +54,18 @@ const NO_CAPACITY: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableByt
 
 export class Space {
   /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
-  reclaimer: () => Promise<boolean> = async () => false;
+  reclaimer: Reclaimer = async () => false;
+  /** The same for the blobs that are kept for the newest index backup. It writes another backup. */
+  keptReclaimer: Reclaimer = async () => false;
+  /** Repacks sparse blobs. The repacker sets it. */
+  repacker: (need: Need) => Promise<boolean> = async () => false;
+  /** Has the other partitions of a cluster reclaim their space, which lies on the same stores. */
+  othersReclaimer: Reclaimer = async () => false;
+  readonly #index: IndexStore;
   readonly #storage: Storage;
   readonly #clock: Clock;
   readonly #indexSpace: IndexSpace;
-  readonly #classes: Pick<ClassSet, 'all'> | undefined;
+  readonly #classes: Pick<ClassSet, 'all' | 'get'>;
   /** By class. */
   #capacities: ReadonlyMap<number, PoolCapacity> = new Map();
   /** The free space of the class that has the most. */
@@ -47,9 +73,11 @@ export class Space {
   #storedBytes = 0;
   #askedMs = -Infinity;
   #asking: Promise<void> | undefined;
-  #reclaiming: Promise<boolean> | undefined;
+  /** Concurrent callers share one run of a reclaimer. */
+  readonly #reclaiming = new Map<Reclaimer, Promise<boolean>>();
 
-  constructor(index: IndexStore, storage: Storage, clock: Clock, classes?: Pick<ClassSet, 'all'>) {
+  constructor(index: IndexStore, storage: Storage, clock: Clock, classes: Pick<ClassSet, 'all' | 'get'>) {
+    this.#index = index;
     this.#classes = classes;
     this.#indexSpace = new IndexSpace(index, storage, clock);
     this.#storage = storage;
@@ -62,10 +90,56 @@ export class Space {
   }
 
   /** Measures and returns the capacity of a class. */
-  async capacity(storageClass = 0): Promise<PoolCapacity> {
+  async capacity(storageClass = 0): Promise<SpaceFigures> {
     await (this.#asking ?? this.refresh());
     const capacity = this.#capacityOf(storageClass);
-    return this.#indexSpace.exhausted ? { ...capacity, usableFreeBytes: 0 } : capacity;
+    if (this.#indexSpace.exhausted) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
+    const { group } = this.#classes.get(storageClass);
+    // Only a part of another group's blobs may lie on these disks, and an undecided recovery frees no older blob (I14).
+    const totals = await this.#sumOf((other) => group === '' || other.group === group);
+    const isReclaimable = capacity.refusal === undefined && !(await isUndecided(this.#index));
+    const reclaimableBytes = isReclaimable ? this.userBytesOf(totals.sparseDiskBytes + totals.keptDiskBytes, storageClass) : 0;
+    const { usableBytes, usableFreeBytes } = capacity;
+    return { ...capacity, availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)) };
+  }
+
+  /** Returns the user data of a class that this much space on the disks holds. */
+  userBytesOf(diskBytes: number, storageClass?: number): number {
+    return Math.floor((diskBytes * BLOB_BYTES_MAX) / diskBytesOf(this.#classes.get(storageClass), BLOB_BYTES_MAX));
+  }
+
+  /** Returns what the blobs of each class take. */
+  async #totals(): Promise<[number, SpaceTotals][]> {
+    const rows = await this.#index.scan(tableRange(TABLES.spaceTotals, CHANGE_STEP_ROWS));
+    return rows.map((row) => attempt(() => decodeSpaceTotalsRow(row))).filter((entry) => entry !== undefined);
+  }
+
+  async #sumOf(counts: (storageClass: { group: string }, number: number) => boolean): Promise<SpaceTotals> {
+    const counted = (await this.#totals()).filter(([number]) => counts(this.#classes.get(number), number));
+    return counted.reduce((sum, [, totals]) => addTotals(sum, totals), NO_SPACE);
+  }
+
+  /** Returns what the blobs of a class take, or those of all classes. */
+  totalsOf(storageClass?: number): Promise<SpaceTotals> {
+    return this.#sumOf((_, number) => storageClass === undefined || number === storageClass);
+  }
+
+  #mayShareDisks(storageClass: number | undefined, { group: other }: { group: string }): boolean {
+    const group = storageClass === undefined ? '' : this.#classes.get(storageClass).group;
+    return group === '' || other === '' || group === other;
+  }
+
+  /** Returns the most user data of a class for which the repacker, and a release of the kept blobs, can make room. */
+  async reclaimableOf(storageClass: number | undefined): Promise<{ sparseBytes: number; keptBytes: number }> {
+    const { sparseDiskBytes, keptDiskBytes } = await this.#sumOf((other) => this.#mayShareDisks(storageClass, other));
+    return { sparseBytes: this.userBytesOf(sparseDiskBytes, storageClass), keptBytes: this.userBytesOf(keptDiskBytes, storageClass) };
+  }
+
+  /** Returns the classes with sparse blobs on the disks of a class, or on any disk. The one with most to gain comes first. */
+  async sparseClasses(storageClass?: number): Promise<number[]> {
+    const near = (await this.#totals()).filter(([number]) => this.#mayShareDisks(storageClass, this.#classes.get(number)));
+    const sparse = near.filter(([, totals]) => totals.sparseDiskBytes > 0);
+    return sparse.sort(([, a], [, b]) => b.sparseDiskBytes - a.sparseDiskBytes).map(([number]) => number);
   }
 
   #capacityOf(storageClass: number): PoolCapacity {
@@ -83,16 +157,55 @@ export class Space {
     return this.#asking;
   }
 
-  /** Waits until the space of deleted data is free. A caller that found no room uses it. Returns false if no space was gained. */
-  reclaim(): Promise<boolean> {
-    this.#reclaiming ??= this.#reclaim().finally(() => {
-      this.#reclaiming = undefined;
-    });
-    return this.#reclaiming;
+  get #isOld(): boolean {
+    return this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS;
   }
 
-  async #reclaim(): Promise<boolean> {
-    const freed = await this.reclaimer();
+  async refreshIfOld(): Promise<void> {
+    if (this.#isOld) await this.refresh();
+  }
+
+  /**
+   * Gains some space for a caller that has found no room, in the cheapest way that has any. The caller repeats this until it has room, and
+   * fails once the result is false (I18).
+   * @param need without it, no data is moved
+   */
+  async reclaim(need?: Need): Promise<boolean> {
+    if (await this.reclaimOwn(need)) return true;
+    return need !== undefined && this.#lacks(need) && this.#gainBy(this.othersReclaimer);
+  }
+
+  /** Works like `reclaim`, but asks no other partition. */
+  async reclaimOwn(need: Need | undefined): Promise<boolean> {
+    if (await this.freeDeleted()) return true;
+    if (need !== undefined && this.#lacks(need) && (await this.repacker(need))) return true;
+    return this.freeKept();
+  }
+
+  /** False if only the index lacks room. */
+  #lacks({ bytes, storageClass }: Need): boolean {
+    return this.blobRoomOf(storageClass) < bytes;
+  }
+
+  /** Waits until the space of deleted data is free. Resolves with false if no space was gained. */
+  freeDeleted(): Promise<boolean> {
+    return this.#gainBy(this.reclaimer);
+  }
+
+  /** The same for the blobs that are kept for the newest index backup. */
+  freeKept(): Promise<boolean> {
+    return this.#gainBy(this.keptReclaimer);
+  }
+
+  #gainBy(reclaimer: Reclaimer): Promise<boolean> {
+    const gaining = this.#reclaiming.get(reclaimer) ?? this.#measureGain(reclaimer).finally(() => this.#reclaiming.delete(reclaimer));
+    this.#reclaiming.set(reclaimer, gaining);
+    return gaining;
+  }
+
+  async #measureGain(reclaimer: Reclaimer): Promise<boolean> {
+    const freed = await reclaimer();
+    if (!freed && reclaimer !== this.reclaimer) return false;
     const caughtUp = await this.#indexSpace.awaitBacklog();
     // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
     // space.
@@ -107,7 +220,7 @@ export class Space {
     const before = this.#storedBytes;
     const [standard] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
     const capacities = new Map([[0, standard]]);
-    for (const { number } of this.#classes?.all().slice(1) ?? []) capacities.set(number, await this.#storage.capacity(false, number));
+    for (const { number } of this.#classes.all().slice(1)) capacities.set(number, await this.#storage.capacity(false, number));
     this.#capacities = capacities;
     this.#mostFreeBytes = Math.max(...[...capacities.values()].map(({ usableFreeBytes }) => usableFreeBytes));
     this.#storedBytes -= before;
@@ -118,7 +231,7 @@ export class Space {
    * @param storageClass by default, the class with the most room counts
    */
   freeBytesOf(storageClass?: number): number {
-    if (this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS) this.refresh().catch(ignoreFailure);
+    if (this.#isOld) this.refresh().catch(ignoreFailure);
     return this.#knownFreeBytes(storageClass);
   }
 
@@ -136,9 +249,12 @@ export class Space {
     return this.#capacityOf(storageClass).refusal;
   }
 
-  /** Everything stored since the measurement counts as used, although some of it may have been freed. */
   #knownFreeBytes(storageClass: number | undefined): number {
-    if (!this.#indexSpace.available) return 0;
+    return this.#indexSpace.available ? this.blobRoomOf(storageClass) : 0;
+  }
+
+  /** Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as used. */
+  blobRoomOf(storageClass: number | undefined): number {
     return (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) - this.#storedBytes;
   }
 }

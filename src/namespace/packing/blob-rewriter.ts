@@ -12,18 +12,27 @@ import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { encodeExtent } from '../../index/schema/extent-row.js';
-import { extentKey, parseExtentKey } from '../../index/schema/tables.js';
+import { parseExtentKey } from '../../index/schema/tables.js';
+import { putExtentRow } from '../content/extent-rows.js';
 import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Meter } from '../usage/meter.js';
 import { locationOf, type BlobUser } from './blob-users.js';
 
-export type RewriterOptions = Pick<
+export interface RewriterOptions extends Pick<
   CoreParts,
   'metadataStore' | 'storage' | 'writer' | 'kept' | 'activeInodes' | 'pins' | 'clock' | 'epoch' | 'newWriteBackId'
->;
+> {
+  readonly meter: Meter;
+}
+
+export class LackingShards extends OperatingError {
+  constructor() {
+    super('EIO', 'a disk went offline, so new blobs would lack shards');
+  }
+}
 
 /** The extents of one old blob that move together. */
 export interface Source {
@@ -64,6 +73,15 @@ export interface Rewritten {
   readonly blobBytes: number;
   /** Why a source could not be read. Its extents stay as they are. */
   readonly unreadable: string | undefined;
+  /** The sources that could not be read, or are gone. */
+  readonly unreadableBlobs: readonly BlobId[];
+}
+
+export interface RewriteOptions {
+  /** The new blob may use the reserve of the disks. Only a rewrite that frees more than it takes may ask for that. */
+  readonly usesReserve?: boolean;
+  /** Accepts a new blob that lacks the shards of offline disks. */
+  readonly mayLack?: boolean;
 }
 
 export class BlobRewriter {
@@ -73,23 +91,28 @@ export class BlobRewriter {
    * @param sources together they must fit in a blob
    * @throws OperatingError if the blob cannot be stored with all of its shards; nothing has changed then
    */
-  async rewrite(sources: readonly Source[], storageClass: number): Promise<Rewritten> {
-    const { parts, placed, blobBytes, unreadable } = await this.#readAll(sources);
-    if (blobBytes === 0) return { extentBytes: 0, blobBytes, unreadable };
-    const extentBytes = await this.withNewBlob(parts, storageClass, ({ blob }) =>
-      this.move(placed.map(({ user, blobOffset }) => ({ user, extents: [{ ...user.extent, blob, blobOffset }] }))),
-    );
-    return { extentBytes, blobBytes, unreadable };
+  async rewrite(sources: readonly Source[], storageClass: number, options: RewriteOptions = {}): Promise<Rewritten> {
+    const { parts, placed, ...read } = await this.#readAll(sources);
+    if (read.blobBytes === 0) return { ...read, extentBytes: 0 };
+    const moveAll = ({ blob }: Location): Promise<number> =>
+      this.move(placed.map(({ user, blobOffset }) => ({ user, extents: [{ ...user.extent, blob, blobOffset }] })));
+    const extentBytes = await this.withNewBlob(parts, storageClass, moveAll, options);
+    return { ...read, extentBytes };
   }
 
   /** Stores a blob, and holds a reference to it while `work` runs. It fails as `rewrite` does. */
-  async withNewBlob<T>(parts: readonly Buffer[], storageClass: number, work: (location: Location) => Promise<T>): Promise<T> {
+  async withNewBlob<T>(
+    parts: readonly Buffer[],
+    storageClass: number,
+    work: (location: Location) => Promise<T>,
+    { usesReserve = false, mayLack = false }: RewriteOptions = {},
+  ): Promise<T> {
     const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
-    const stored = await writer.gather(parts, storageClass);
+    const stored = await (usesReserve ? writer.gatherIntoReserve(parts, storageClass) : writer.gather(parts, storageClass));
     const { blob } = stored.location;
     const writeBackId = newWriteBackId();
     try {
-      if (stored.missing.length > 0) throw new OperatingError('EIO', 'a disk went offline, so new blobs would lack shards');
+      if (stored.missing.length > 0 && !mayLack) throw new LackingShards();
       await metadataStore.change((change) => stageBlob(change, writeBackId, epoch, 0, blob));
     } catch (error) {
       await writer.abandon(stored);
@@ -121,12 +144,16 @@ export class BlobRewriter {
     const placed: Placed[] = [];
     let blobBytes = 0;
     let unreadable: string | undefined;
+    const unreadableBlobs: BlobId[] = [];
     for (const source of sources) {
       const data = await this.#read(source).catch((error: unknown) => {
         if (!(error instanceof OperatingError)) throw error;
         unreadable = `blob ${source.blob} cannot be read: ${error.message}`;
       });
-      if (data === undefined) continue;
+      if (data === undefined) {
+        unreadableBlobs.push(source.blob);
+        continue;
+      }
       let next = 0;
       for (const { start, end } of source.spans) {
         for (let user = source.users[next]; user !== undefined && user.extent.blobOffset < end; user = source.users[++next])
@@ -135,7 +162,7 @@ export class BlobRewriter {
       }
       parts.push(data);
     }
-    return { parts, placed, blobBytes, unreadable };
+    return { parts, placed, blobBytes, unreadable, unreadableBlobs };
   }
 
   /** Returns the spans joined together, or undefined if the blob is gone. One read is cheaper than many, even with the gaps. */
@@ -161,12 +188,9 @@ export class BlobRewriter {
     for (const { user, extents } of step) {
       const { key, value, ino, extent } = user;
       if ((await change.get(key))?.equals(value) !== true) continue;
-      const { generation } = parseExtentKey(key);
-      for (const part of extents) {
-        change.put(extentKey(ino, generation, part.offset), encodeExtent(part));
-        change.addReferences(part.blob, 1);
-      }
-      await this.options.kept.leave(change, extent.blob);
+      const content = parseExtentKey(key);
+      await this.options.kept.leave(change, content, extent);
+      for (const part of extents) putExtentRow(change, content, part);
       change.onCommit(() => {
         const active = this.options.activeInodes.get(ino);
         if (active !== undefined) active.contentVersion++;

@@ -1,23 +1,22 @@
-/**
- * Finds all extents that refer to some blobs. The index has no table for that, so this scans the extents outward from the known ones, and
- * stops when the reference counts are reached. The files of a pack and the versions of a file are usually close together.
- */
+/** Finds the extents that refer to blobs. */
 import { Buffer } from 'node:buffer';
+import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import type { Range, Row } from '../../index/api/index-store.js';
-import { compareKeys, keyAfter } from '../../index/kv/keys.js';
-import type { Extent } from '../../index/schema/extent-row.js';
-import { parseExtentKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { Row } from '../../index/api/index-store.js';
+import { type BlobExtent, encodeExtent } from '../../index/schema/extent-row.js';
+import { extentKey, parseExtentKey } from '../../index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
 import { ownUsesOf } from '../content/kept-blobs.js';
 import { CONVERT_BLOBS_MAX, CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
+import { backReferencesOf } from '../usage/back-references.js';
+import type { Meter } from '../usage/meter.js';
 
 /** An extent in a blob, with its row as it was read. */
 export interface BlobUser extends Row {
   readonly ino: number;
-  readonly extent: Extent & { readonly kind: 'blob' };
+  readonly extent: BlobExtent;
 }
 
 /** Returns undefined for an inline extent and for a damaged row. */
@@ -58,18 +57,23 @@ export async function unchangedUsers(
   return users;
 }
 
-interface Wanted {
-  /** How many extents to find. */
-  readonly count: number;
-  readonly users: Map<string, BlobUser>;
+/** Returns the extents of a blob as its back references describe them, at most CONVERT_EXTENTS_MAX. */
+export async function usersOf({ index }: MetadataStore, blob: BlobId, clock: Pick<Clock, 'yield'>): Promise<BlobUser[]> {
+  const references = await backReferencesOf(index, blob, clock);
+  return references.map(({ ino, generation, extent }) => ({
+    key: extentKey(ino, generation, extent.offset),
+    value: encodeExtent(extent),
+    ino,
+    extent,
+  }));
 }
 
-export class BlobUsers {
-  readonly #blobs = new Map<BlobId, Wanted>();
+/** Collects blobs for as long as all their extents fit in memory. */
+export class BlobBatch {
+  readonly #blobs = new Set<BlobId>();
   #extents = 0;
-  #missing = 0;
 
-  constructor(private readonly metadataStore: MetadataStore) {}
+  constructor(private readonly parts: { readonly metadataStore: MetadataStore; readonly meter: Meter }) {}
 
   get isFull(): boolean {
     return this.#blobs.size >= CONVERT_BLOBS_MAX || this.#extents >= CONVERT_EXTENTS_MAX;
@@ -79,47 +83,25 @@ export class BlobUsers {
     return this.#blobs.has(blob);
   }
 
-  /** Adds an extent, and its blob if that is new. */
-  async add(user: BlobUser): Promise<void> {
-    const { blob } = user.extent;
-    if (!this.#blobs.has(blob)) {
-      const count = Math.min(await referencesTo(this.metadataStore, blob), CONVERT_EXTENTS_MAX);
-      this.#blobs.set(blob, { count, users: new Map() });
-      this.#extents += count;
-      this.#missing += count;
-    }
-    this.#found(user);
-  }
-
-  #found(user: BlobUser): void {
-    const wanted = this.#blobs.get(user.extent.blob);
-    const name = user.key.toString('latin1');
-    if (wanted === undefined || wanted.users.size >= wanted.count || wanted.users.has(name)) return;
-    wanted.users.set(name, user);
-    this.#missing--;
+  async add(blob: BlobId): Promise<void> {
+    if (this.#blobs.has(blob)) return;
+    this.#blobs.add(blob);
+    this.#extents += Math.min(await referencesTo(this.parts.metadataStore, blob), CONVERT_EXTENTS_MAX);
   }
 
   /**
-   * Searches for the missing extents, and returns those of each blob. A list is short if a reference has moved or is a staged blob's.
+   * Returns the extents of each blob.
    * @param pause is called after each page
    */
-  async complete(pause: () => Promise<void>): Promise<Map<BlobId, BlobUser[]>> {
-    const { metadataStore } = this;
-    const known = [...this.#blobs.values()].flatMap(({ count, users }) => (users.size < count ? [...users.values()] : []));
-    const [middle] = known.map(({ key }) => key).sort(compareKeys);
-    const all = tableRange(TABLES.extent, CONVERT_SCAN_ROWS);
-    const ranges: Range[] = [];
-    if (middle !== undefined) ranges.push({ ...all, start: middle }, { ...all, end: middle, reverse: true });
-    for (let range = ranges.shift(); range !== undefined && this.#missing > 0; range = ranges.shift()) {
-      const rows = await metadataStore.index.scan(range);
-      for (const row of rows) {
-        const user = blobUserOf(metadataStore, row, (blob) => this.has(blob));
-        if (user !== undefined) this.#found(user);
-      }
-      const last = rows[CONVERT_SCAN_ROWS - 1];
-      if (last !== undefined) ranges.push(range.reverse === true ? { ...range, end: last.key } : { ...range, start: keyAfter(last.key) });
-      await pause();
+  async users(pause: () => Promise<void>): Promise<Map<BlobId, BlobUser[]>> {
+    const { metadataStore, meter } = this.parts;
+    await meter.survey.complete(pause);
+    const found = new Map<BlobId, BlobUser[]>();
+    for (const blob of this.#blobs) {
+      const users = await usersOf(metadataStore, blob, { yield: pause });
+      if (users.length > 0) found.set(blob, users);
+      if (found.size % CONVERT_SCAN_ROWS === 0) await pause();
     }
-    return new Map([...this.#blobs].map(([blob, { users }]) => [blob, [...users.values()]]));
+    return found;
   }
 }

@@ -11,10 +11,11 @@ import type { Awaitable } from '../../base/async/awaitable.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
-import { encodeExtent } from '../../index/schema/extent-row.js';
+import { type BlobExtent, encodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey, packableKey, parseExtentKey } from '../../index/schema/tables.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { classOfExtent } from './extent-class.js';
+import { deleteExtentRow, putExtentRow } from '../content/extent-rows.js';
 import { dropStagedBlobs, stageBlob } from '../content/staged-blobs.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 
@@ -25,14 +26,14 @@ export interface Packed {
   readonly blobOffset: number;
   /** Returns true if the extent has not changed since it was read. */
   readonly same: (change: MetadataTransaction) => Awaitable<boolean>;
-  /** The blob that holds it now, or undefined if it is inline. */
-  readonly from?: BlobId;
+  /** The extent as it is now, unless it is inline. */
+  readonly from?: BlobExtent;
   /** If true, packing it removes the file from the packer's queue. */
   readonly last?: boolean;
 }
 
 /** Describes an extent that was read from the index, to be packed if its row stays the same. */
-export function packedRow({ key, value }: Row, data: Buffer, blobOffset: number, from?: BlobId): Packed {
+export function packedRow({ key, value }: Row, data: Buffer, blobOffset: number, from?: BlobExtent): Packed {
   const same = async (change: MetadataTransaction): Promise<boolean> => (await change.get(key))?.equals(value) === true;
   return { key, data, blobOffset, same, ...(from !== undefined && { from }) };
 }
@@ -85,7 +86,7 @@ export class PackStore {
     const packs = new Map<number, Packed[]>();
     for (const [at, extent] of extents.entries()) {
       if (at % CHANGE_STEP_ROWS === CHANGE_STEP_ROWS - 1) await this.#options.clock.yield();
-      const storageClass = await classOfExtent(this.#options.metadataStore, parseExtentKey(extent.key).ino, extent.from);
+      const storageClass = await classOfExtent(this.#options.metadataStore, parseExtentKey(extent.key).ino, extent.from?.blob);
       const pack = packs.get(storageClass) ?? [];
       const last = pack.at(-1);
       pack.push({ ...extent, blobOffset: last === undefined ? 0 : last.blobOffset + last.data.length });
@@ -136,40 +137,42 @@ export class PackStore {
     exemptFromLocks(change, 'layout');
     let piece: Piece | undefined;
     // A write may have replaced part of that piece since the previous step.
-    if (before !== undefined && continues(before, step[0]) && (await change.get(keyOf(before)))?.equals(valueOf(before, blob)) === true)
+    if (before !== undefined && continues(before, step[0]) && (await isUnchanged(change, before, blob))) {
+      deleteExtentRow(change, before, extentOf(before, blob));
       piece = before;
+    }
     for (const { key, data, blobOffset, same, from, last } of step) {
       const still = same(change);
       // The many files that are packed from memory need no await.
       if (!(typeof still === 'boolean' ? still : await still)) continue;
       const { ino, generation, offset } = parseExtentKey(key);
+      if (from !== undefined) await this.#options.kept.leave(change, { ino, generation }, from);
       if (piece !== undefined && follows(piece, { ino, generation, offset, blobOffset })) {
         change.delete(key);
         piece = { ...piece, bytes: piece.bytes + data.length };
       } else {
-        if (piece !== undefined) change.put(keyOf(piece), valueOf(piece, blob));
-        change.addReferences(blob, 1);
+        if (piece !== undefined) putExtentRow(change, piece, extentOf(piece, blob));
         piece = { ino, generation, offset, bytes: data.length, blobOffset };
       }
       if (last === true) change.delete(packableKey(ino));
-      if (from !== undefined) await this.#options.kept.leave(change, from);
       change.onCommit(() => {
         const active = this.#options.activeInodes.get(ino);
         if (active !== undefined) active.contentVersion++;
         if (last === undefined) this.#options.onPacked(ino);
       });
     }
-    if (piece !== undefined) change.put(keyOf(piece), valueOf(piece, blob));
+    if (piece !== undefined) putExtentRow(change, piece, extentOf(piece, blob));
     return piece;
   }
 }
 
-function keyOf({ ino, generation, offset }: Piece): Buffer {
-  return extentKey(ino, generation, offset);
+function extentOf({ offset, bytes, blobOffset }: Piece, blob: BlobId): BlobExtent {
+  return { kind: 'blob', offset, bytes, blob, blobOffset };
 }
 
-function valueOf({ offset, bytes, blobOffset }: Piece, blob: BlobId): Buffer {
-  return encodeExtent({ kind: 'blob', offset, bytes, blob, blobOffset });
+async function isUnchanged(change: MetadataTransaction, piece: Piece, blob: BlobId): Promise<boolean> {
+  const value = await change.get(extentKey(piece.ino, piece.generation, piece.offset));
+  return value?.equals(encodeExtent(extentOf(piece, blob))) === true;
 }
 
 function follows({ ino, generation, offset, bytes, blobOffset }: Piece, next: Omit<Piece, 'bytes'>): boolean {

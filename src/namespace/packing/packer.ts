@@ -3,7 +3,7 @@
  * erasure-coded blobs called packs. It packs in inode order, which keeps files together that were created together.
  *
  * Files that were just committed are packed from memory (fresh-files.ts), before the durable replicas ever see their inline rows. All
- * others are found through a queue in the index (pack-queue.ts). Between packs, the repacker cleans up after deletions and random writes.
+ * others are found through a queue in the index (pack-queue.ts). Every few minutes it lets the defragmenter and the repacker run.
  *
  * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob that lacks shards.
  */
@@ -16,7 +16,8 @@ import { decodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey } from '../../index/schema/tables.js';
 import { FreshFiles, type FreshFile } from './fresh-files.js';
 import { PackStore, type Packed } from './pack-store.js';
-import { Repacker, type Repacked } from './repacker.js';
+import { type Defragmented, Defragmenter } from './defragmenter.js';
+import type { Repacker } from './repacker.js';
 import { SmallExtents } from './small-extents.js';
 import type { Space } from '../content/space.js';
 import {
@@ -27,17 +28,21 @@ import {
   PACK_WAITING_BYTES_MIN,
   PACKS_AT_A_TIME_MAX,
   REPACK_BUSY_INTERVAL_MS,
-  REPACK_DROPS_MIN,
-  REPACK_DROPS_SHARE,
   REPACK_INTERVAL_MS,
 } from '../limits.js';
-import { type RewriterOptions, BlobRewriter } from './blob-rewriter.js';
+import type { RewriterOptions } from './blob-rewriter.js';
 import { PackQueue, type Pack } from './pack-queue.js';
 import { SavedQueue } from './saved-queue.js';
 
 export interface PackerOptions extends RewriterOptions {
   readonly tasks: Supervisor;
   readonly space: Space;
+  readonly repacker: Repacker;
+}
+
+export interface Repacked extends Defragmented {
+  /** The sparse blobs that were rewritten. */
+  readonly sparsePacks: number;
 }
 
 export class Packer {
@@ -45,7 +50,7 @@ export class Packer {
   readonly #packs: PackStore;
   readonly #queue: PackQueue;
   readonly #savedQueue: SavedQueue;
-  readonly #repacker: Repacker;
+  readonly #defragmenter: Defragmenter;
   readonly #packBytesMax: number;
   readonly #fresh = new FreshFiles();
   readonly #small = new SmallExtents();
@@ -72,10 +77,9 @@ export class Packer {
       this.#savedQueue.note(key);
       this.#waitingBytes += bytes;
     };
-    this.#repacker = new Repacker({
+    this.#defragmenter = new Defragmenter({
       ...options,
       packs: this.#packs,
-      rewriter: new BlobRewriter(options),
       stopped: () => this.#stopped || !options.storage.storesInFull,
       between: () => this.#keepUp(),
     });
@@ -83,8 +87,6 @@ export class Packer {
     const retry = { firstMs: REPACK_INTERVAL_MS, maxMs: REPACK_BUSY_INTERVAL_MS };
     this.#packing = tasks.add({ name: 'packing', what: 'packing of small files', effect, everyMs, step: (isRetry) => this.#pack(isRetry) });
     this.#repacking = tasks.add({ name: 'repacking', what: 'repacking', effect, retry, step: () => this.repackAll() });
-    // References dropped before this start were not counted.
-    options.metadataStore.partialDrops = Infinity;
     options.metadataStore.onContent = (ino) => {
       this.#waitingBytes += this.#fresh.forget(ino);
     };
@@ -248,22 +250,29 @@ export class Packer {
   }
 
   #repackDue(): boolean {
-    const { clock, metadataStore, storage } = this.#options;
-    if (!storage.storesInFull || clock.monotonicMs() - this.#repackedMs < (this.#isIdle ? REPACK_INTERVAL_MS : REPACK_BUSY_INTERVAL_MS))
-      return false;
-    return metadataStore.partialDrops >= Math.max(REPACK_DROPS_MIN, metadataStore.counters.inodes * REPACK_DROPS_SHARE);
+    const { clock, storage } = this.#options;
+    const intervalMs = this.#isIdle ? REPACK_INTERVAL_MS : REPACK_BUSY_INTERVAL_MS;
+    return storage.storesInFull && clock.monotonicMs() - this.#repackedMs >= intervalMs;
   }
 
-  /** Rewrites sparse packs and fragmented files. */
+  /** Rewrites fragmented files, and the blobs that are at most half in use. */
   repackAll(): Promise<Repacked> {
     return this.#alone(async () => {
-      const { metadataStore, clock, storage } = this.#options;
-      const drops = metadataStore.partialDrops;
+      const { repacker, meter, clock } = this.#options;
+      let sinceMs = clock.monotonicMs();
+      // This leaves half of the time to other work.
+      const pause = async (): Promise<void> => {
+        await clock.sleep(clock.monotonicMs() - sinceMs);
+        await this.#keepUp();
+        sinceMs = clock.monotonicMs();
+      };
       try {
-        metadataStore.partialDrops = 0;
-        return await this.#repacker.run();
+        // The defragmenter cannot tell shared data without the back references.
+        await meter.survey.complete(pause);
+        const defragmented = await this.#defragmenter.run();
+        sinceMs = clock.monotonicMs();
+        return { ...defragmented, sparsePacks: await repacker.repackSparse(pause) };
       } finally {
-        if (!storage.storesInFull) metadataStore.partialDrops += drops;
         this.#repackedMs = clock.monotonicMs();
       }
     });

@@ -1,328 +1,263 @@
 /**
- * Cleans up after deletions and random writes. One slow scan of all extents finds sparse packs and fragmented files, and their live data is
- * rewritten into new blobs (pack-store.ts). An old blob is freed as usual (I5), once no index backup needs it (I14). File contents never
- * change, and an extent that changes meanwhile is left alone.
+ * Reclaims the space of partly unused blobs (I18). It copies what is in use into new blobs, and takes the most profitable ones first
+ * (sparse-blobs.ts). File contents never change, and an extent that changes meanwhile is left alone. An old blob is freed as usual (I5),
+ * once no index backup needs it (I14), so the work goes in batches that each end with a backup.
+ *
+ * It works for four reasons:
+ * - The packer calls `repackSparse` every few minutes, for the blobs that are at most half in use.
+ * - A task keeps some space free, and takes fuller blobs as far as that needs.
+ * - A write that has found no room waits for a batch.
+ * - The operator runs `compact`.
+ *
+ * New blobs may use the reserve of the disks, which users cannot fill, so the repacker works in a full pool.
  */
-import { Buffer } from 'node:buffer';
+import { Mutex } from '../../base/async/mutex.js';
+import { asOperatingError, isErrno } from '../../base/errors.js';
+import type { Task } from '../../base/tasks/task.js';
+import type { Need } from '../content/space.js';
 import type { CoreParts } from '../inodes/core-parts.js';
-import { OperatingError } from '../../base/errors.js';
-import type { BlobId } from '../../base/data/ids.js';
-import { contentBytesOf } from '../../base/data/location.js';
-import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { Row } from '../../index/api/index-store.js';
-import { compareKeys, keyAfter } from '../../index/kv/keys.js';
-import { pages } from '../../index/kv/pages.js';
-import type { Extent } from '../../index/schema/extent-row.js';
-import { extentKey, extentRange, tableRange, TABLES } from '../../index/schema/tables.js';
-import { extentOfRow } from '../content/content.js';
-import { usesOf } from '../content/kept-blobs.js';
-import { Fragments, type FragmentedFile } from './fragments.js';
-import { packedRow, type Packed, type PackStore } from './pack-store.js';
 import {
-  CONVERT_EXTENTS_MAX,
-  DEFRAGMENTED_BYTES_MAX,
-  DEFRAGMENTED_FREE_SHARE,
-  FRAGMENTS_MIN,
-  FRAGMENTS_PER_RUN_MIN,
-  PACK_BYTES_MAX,
-  PACK_EXTENTS_MAX,
-  REPACK_PAUSE_MS,
-  REPACK_READS_MAX,
-  SHARED_BYTES_SHARE,
+  FREE_SHARE_OF_POOL,
+  FREE_SHARE_OF_UNUSED,
+  RECLAIM_DELAY_MS,
+  RECLAIM_POLL_MS,
+  RELEASE_TIME_FACTOR,
+  REPACK_RANKS,
+  SHARED_MEASURE_INTERVAL_MS,
+  SHARED_MEASURE_URGENT_MS,
 } from '../limits.js';
-import { sourceOf, type BlobRewriter, type Source } from './blob-rewriter.js';
-import { blobUserOf, locationOf, type BlobUser } from './blob-users.js';
-import { SparsePacks, type SparsePack } from './sparse-packs.js';
+import { BlobRewriter, LackingShards, type RewriterOptions } from './blob-rewriter.js';
+import { type Group, SparseBlobs } from './sparse-blobs.js';
 
-export interface RepackerOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'stopped'> {
-  readonly packs: PackStore;
-  readonly rewriter: BlobRewriter;
-  /** Called between two steps. */
-  readonly between: () => Promise<void>;
+export interface RepackerOptions extends RewriterOptions, Pick<CoreParts, 'space' | 'tasks' | 'stopped'> {}
+
+/** Is called after each new blob, with the group that it has replaced. It may wait or throw. */
+export type AfterGroup = (group: Group) => Promise<void>;
+
+/** One run over some classes. */
+class Run {
+  /** The old blobs whose extents have moved. */
+  blobs = 0;
+  /** Why sparse blobs were left as they are. */
+  readonly obstacles = new Set<string>();
+
+  /** @param mayLack accepts new blobs that lack the shards of offline disks */
+  constructor(
+    readonly rankEnd = REPACK_RANKS,
+    readonly mayLack = false,
+  ) {}
 }
-
-/** The result of a scan. */
-export interface Repacked {
-  /** The sparse packs that were rewritten. */
-  sparsePacks: number;
-  /** The windows of files that were defragmented, and their bytes. */
-  windows: number;
-  windowBytes: number;
-}
-
-/** Bounds the defragmentation of one scan: it starts at key `from` and rewrites at most `bytesMax`. */
-interface Limits {
-  readonly from: Buffer | undefined;
-  readonly bytesMax: number;
-}
-
-/** The extents of sparse packs that one pass over their files collects, at about 400 bytes each. */
-const ROWS_MAX = 16_384;
 
 export class Repacker {
   readonly #options: RepackerOptions;
-  /** The key at which the last scan reached its limit. The next one starts there, so that busy files do not use up every scan. */
-  #from: Buffer | undefined;
+  readonly #sparse: SparseBlobs;
+  readonly #rewriter: BlobRewriter;
+  readonly #task: Task;
+  /** Allows one rewrite at a time, so that no blob is chosen twice. */
+  readonly #rewriting = new Mutex();
+  /** Waiting writes take turns. The first usually makes room for the others too. */
+  readonly #waiting = new Mutex();
+  /** The gain on the disks and the time of the rewrites since the last release. */
+  #batch = { gainBytes: 0, ms: 0 };
+  #releaseMs = 0;
+  #sharedMeasuredMs: number;
 
   constructor(options: RepackerOptions) {
     this.#options = options;
+    this.#sparse = new SparseBlobs(options);
+    this.#rewriter = new BlobRewriter(options);
+    this.#sharedMeasuredMs = options.clock.monotonicMs() - SHARED_MEASURE_URGENT_MS;
+    const what = 'reclaiming unused space';
+    this.#task = options.tasks.add({ name: 'reclaiming', what, effect: 'writes', everyMs: RECLAIM_POLL_MS, step: () => this.#keepFree() });
   }
 
-  async run(): Promise<Repacked> {
-    const { metadataStore, storage, clock, stopped, between, space } = this.#options;
-    const done: Repacked = { sparsePacks: 0, windows: 0, windowBytes: 0 };
-    const sparse = new SparsePacks(metadataStore, clock, storage.blobBytesMax);
-    const fragments = new Fragments(storage.blobBytesMax, storage.smallBytesMax);
-    const { usableFreeBytes } = await space.capacity();
-    const limits = { from: this.#from, bytesMax: Math.min(DEFRAGMENTED_BYTES_MAX, usableFreeBytes * DEFRAGMENTED_FREE_SHARE) };
-    this.#from = undefined;
-    const packs: SparsePack[] = [];
-    let extents = 0;
-    let range = tableRange(TABLES.extent, CHANGE_STEP_ROWS);
-    for (let ended = false; !ended && !stopped();) {
-      const rows = await metadataStore.index.scan(range);
-      const last = rows.at(-1);
-      ended = last === undefined || rows.length < CHANGE_STEP_ROWS;
-      for (const row of rows) {
-        const extent = this.#readable(row);
-        if (extent === undefined) continue;
-        sparse.add(row.key, extent);
-        const file = fragments.add(row.key, extent);
-        if (file !== undefined) await this.#tryDefragment(file, limits, done);
-      }
-      const file = ended ? fragments.end() : undefined;
-      if (file !== undefined) await this.#tryDefragment(file, limits, done);
-      for await (const pack of sparse.found(ended)) {
-        packs.push(pack);
-        extents += pack.extents;
-        if (extents < ROWS_MAX) continue;
-        await this.#repack(packs.splice(0), done);
-        extents = 0;
-      }
-      if (last !== undefined) range = { ...range, start: keyAfter(last.key) };
-      await clock.sleep(REPACK_PAUSE_MS);
-      await between();
+  start(): void {
+    this.#options.space.repacker = (need) => this.#makeRoom(need);
+    this.#task.start();
+  }
+
+  /** Tells the task that space was used or has become reclaimable. */
+  wake(): void {
+    this.#task.wake(RECLAIM_DELAY_MS);
+  }
+
+  /** Repacks the blobs that are at most half in use, and returns their number. @param pause is called after each step */
+  async repackSparse(pause: () => Promise<void>): Promise<number> {
+    const run = new Run(REPACK_RANKS / 2);
+    await this.#measure(SHARED_MEASURE_INTERVAL_MS, pause);
+    for (const storageClass of await this.#options.space.sparseClasses()) await this.#repackWhile(run, storageClass, () => true, pause);
+    return run.blobs;
+  }
+
+  /** Frees deleted data, and brings the figures of all blobs up to date. @param pause is called after each step, and may wait or throw */
+  async measureAll(pause: () => Promise<void>): Promise<void> {
+    await this.#options.space.freeDeleted();
+    await this.#measure(0, pause);
+  }
+
+  /** Repacks all sparse blobs, and frees their space. */
+  async repackAll(after: AfterGroup): Promise<{ blobs: number; obstacles: string[] }> {
+    const { space } = this.#options;
+    const run = new Run();
+    // Writes may make blobs sparse as fast as they are repacked, so the run ends once it has gained twice what there was at its start.
+    for (const storageClass of await space.sparseClasses()) {
+      let leftBytes = 2 * (await space.totalsOf(storageClass)).sparseDiskBytes;
+      await this.#repackWhile(
+        run,
+        storageClass,
+        () => leftBytes > 0,
+        (group) => {
+          leftBytes -= group.gainBytes;
+          return after(group);
+        },
+      );
     }
-    await this.#repack(packs, done);
-    return done;
+    await this.#release();
+    return { blobs: run.blobs, obstacles: [...run.obstacles] };
   }
 
-  /** Combines the live data of several packs. Extents that overlap go through the rewriter, so that they still share their data. */
-  async #repack(packs: readonly SparsePack[], done: Repacked): Promise<void> {
-    const { metadataStore, storage, rewriter, clock, stopped, between } = this.#options;
-    const found = await this.#extentsOf(packs);
-    const plain: Source[] = [];
-    const shared = new Map<number, Source[]>();
-    for (const [blob, users] of found) {
-      const source = sourceOf(blob, users);
-      if (source.bytes === users.reduce((sum, { extent }) => sum + extent.bytes, 0)) plain.push(source);
-      else {
-        const { number } = metadataStore.classes.get((await locationOf(metadataStore, blob))?.storageClass);
-        if (shared.get(number)?.push(source) === undefined) shared.set(number, [source]);
-        await clock.yield();
-      }
+  /** @param sharedAgeMs blobs that other partitions use too are measured again if that was last done this long ago */
+  async #measure(sharedAgeMs: number, pause?: () => Promise<void>): Promise<void> {
+    const { meter, clock } = this.#options;
+    if (clock.monotonicMs() - this.#sharedMeasuredMs >= sharedAgeMs) {
+      await meter.queueSharedBlobs();
+      this.#sharedMeasuredMs = clock.monotonicMs();
     }
-    for (const [storageClass, sources] of [[undefined, plain] as const, ...shared])
-      for (const group of groupsOf(sources, storage.blobBytesMax)) {
-        if (stopped()) return;
-        done.sparsePacks += group.length;
-        if (storageClass !== undefined) await rewriter.rewrite(group, storageClass);
-        else await this.#store(await this.#read(group.flatMap(({ blob }) => found.get(blob) ?? [])));
-        await between();
-      }
+    await meter.catchUp(pause);
   }
 
-  /**
-   * Returns the current extent rows of these packs. The packs of a randomly written file are spread all over it, so one pass finds them
-   * all.
-   */
-  async #extentsOf(packs: readonly SparsePack[]): Promise<Map<BlobId, BlobUser[]>> {
-    const { metadataStore, clock, stopped, between } = this.#options;
-    const found = new Map<BlobId, BlobUser[]>(packs.map(({ blob }) => [blob, []]));
-    for (const { firstKey, lastKey } of keyRangesOf(packs)) {
-      const range = { ...tableRange(TABLES.extent, CHANGE_STEP_ROWS), start: firstKey, end: keyAfter(lastKey) };
-      for await (const rows of pages(metadataStore.index, range, clock)) {
-        if (stopped()) return found;
-        for (const row of rows) {
-          const extent = this.#readable(row);
-          const own = extent?.kind === 'blob' ? found.get(extent.blob) : undefined;
-          const user = own !== undefined && own.length < CONVERT_EXTENTS_MAX ? blobUserOf(metadataStore, row) : undefined;
-          if (user !== undefined) own?.push(user);
-        }
-        await between();
-      }
-    }
-    return found;
-  }
-
-  /** Returns undefined for a damaged row. Its blob then shows fewer extents than references, and is left alone too. */
-  #readable(row: Row): Extent | undefined {
-    return this.#options.metadataStore.unlessDamaged('an extent', () => extentOfRow(row));
-  }
-
-  async #tryDefragment(file: FragmentedFile, limits: Limits, done: Repacked): Promise<void> {
-    await this.#options.metadataStore.unlessDamaged(`inode ${file.content.ino}`, () => this.#defragment(file, limits, done));
-  }
-
-  async #defragment(file: FragmentedFile, { from: firstKey, bytesMax }: Limits, done: Repacked): Promise<void> {
-    const { metadataStore, clock, stopped, between, storage } = this.#options;
-    const { ino, generation } = file.content;
-    // A deleted or replaced content is already being dropped in steps.
-    if ((await metadataStore.inode(ino))?.generation !== generation) return;
-    for (const start of file.windows) {
-      const key = extentKey(ino, generation, start);
-      if (firstKey !== undefined && compareKeys(key, firstKey) < 0) continue;
-      const end = start + storage.blobBytesMax;
-      // A window with very many extents takes several rounds, and its extents may be gone since they were counted.
-      for (let from = start; from < end;) {
-        const fromMs = clock.monotonicMs();
-        if (stopped()) return;
-        if (done.windowBytes + storage.blobBytesMax > bytesMax) {
-          this.#from ??= key;
-          return;
-        }
-        const rows = await this.#extents(file, from, end);
-        const last = rows.length < PACK_EXTENTS_MAX ? undefined : rows.at(-1);
-        from = last === undefined ? end : endOf(last);
-        if (!(await this.#isWorthIt(rows.map(extentOfRow), file))) continue;
-        const packed = await this.#read(rows);
-        await this.#store(packed);
-        done.windows++;
-        done.windowBytes += packed.reduce((sum, { data }) => sum + data.length, 0);
-        // This leaves half of the time to other work.
-        await clock.sleep(Math.max(REPACK_PAUSE_MS, clock.monotonicMs() - fromMs));
-        await between();
-      }
+  /** The step of the task. It leaves half of the time to other work, unless writes will soon have to wait. */
+  async #keepFree(): Promise<void> {
+    const { space, clock } = this.#options;
+    for (const storageClass of await space.sparseClasses()) {
+      let sinceMs = clock.monotonicMs();
+      const isShort = async (): Promise<boolean> => {
+        const { freeBytes, keptBytes, targetBytes } = await this.#roomOf(storageClass);
+        return freeBytes + keptBytes < targetBytes;
+      };
+      await this.#repackWhile(new Run(), storageClass, isShort, async () => {
+        const { freeBytes, targetBytes } = await this.#roomOf(storageClass);
+        if (freeBytes > targetBytes / 2) await clock.sleep(clock.monotonicMs() - sinceMs);
+        else if (freeBytes < targetBytes / 4 && this.#isBatchComplete) await this.#release();
+        sinceMs = clock.monotonicMs();
+      });
     }
   }
 
-  /** Returns the current extents that begin in the range, at most PACK_EXTENTS_MAX. */
-  async #extents({ content: { ino, generation } }: FragmentedFile, start: number, end: number): Promise<Row[]> {
-    const { metadataStore, clock } = this.#options;
-    const found: Row[] = [];
-    for await (const rows of pages(metadataStore.index, extentRange(ino, generation, start, end, CHANGE_STEP_ROWS), clock)) {
-      found.push(...rows);
-      if (found.length >= PACK_EXTENTS_MAX) break;
-    }
-    return found.slice(0, PACK_EXTENTS_MAX);
+  /** The more of the unused space is left in the blobs, the less has to be copied for each byte that is gained. */
+  async #roomOf(storageClass: number): Promise<{ freeBytes: number; keptBytes: number; targetBytes: number }> {
+    const { space } = this.#options;
+    await space.refreshIfOld();
+    const { sparseBytes, keptBytes } = await space.reclaimableOf(storageClass);
+    const freeBytes = space.blobRoomOf(storageClass);
+    const unusedBytes = freeBytes + sparseBytes + keptBytes;
+    const targetBytes = Math.min(space.usableBytesOf(storageClass) * FREE_SHARE_OF_POOL, unusedBytes * FREE_SHARE_OF_UNUSED);
+    return { freeBytes, keptBytes, targetBytes };
   }
 
-  async #isWorthIt(extents: readonly Extent[], file: FragmentedFile): Promise<boolean> {
-    if (extents.length < FRAGMENTS_MIN || extents.length < runsOf(extents) * FRAGMENTS_PER_RUN_MIN) return false;
-    return !(await this.#isShared(extents, file));
-  }
-
-  /**
-   * Returns true if copies of the file share much of this data, which would take extra space once rewritten. A pack belongs to many files
-   * without being shared, so it counts as shared only if this file uses most of it and others refer to it as often.
-   */
-  async #isShared(extents: readonly Extent[], { uses }: FragmentedFile): Promise<boolean> {
-    const { metadataStore, clock } = this.#options;
-    let bytes = 0;
-    let sharedBytes = 0;
-    const known = new Map<BlobId, boolean>();
-    for (const [at, extent] of extents.entries()) {
-      if (at % CHANGE_STEP_ROWS === 0) await clock.yield();
-      bytes += extent.bytes;
-      if (extent.kind === 'inline') continue;
-      const { blob } = extent;
-      let shared = known.get(blob);
-      if (shared === undefined) {
-        const use = uses.get(blob) ?? { extents: 1, bytes: extent.bytes };
-        const references = await usesOf(metadataStore.index, blob);
-        const location = await metadataStore.locations.find(blob);
-        const blobBytes = location === undefined ? 0 : contentBytesOf(location);
-        shared = blobBytes > PACK_BYTES_MAX ? references > use.extents : references >= 2 * use.extents && 2 * use.bytes >= blobBytes;
-        known.set(blob, shared);
+  /** Runs one batch for a write. Resolves with true if that has gained space, or has prepared for it. */
+  #makeRoom(need: Need): Promise<boolean> {
+    const making = this.#waiting.enqueue(async () => {
+      try {
+        return await this.#runBatch(need);
+      } catch (thrown) {
+        this.#task.fail(thrown);
+        return false;
       }
-      if (shared) sharedBytes += extent.bytes;
-    }
-    return sharedBytes > bytes * SHARED_BYTES_SHARE;
+    });
+    this.#options.tasks.track(making);
+    return making;
   }
 
-  /** Reads as many extents as fit in one blob. It skips unreadable ones, which are for heal to repair. */
-  async #read(rows: readonly Row[]): Promise<Packed[]> {
-    const { storage } = this.#options;
-    const packed: Packed[] = [];
-    let bytes = 0;
-    for (let at = 0; at < rows.length; at += REPACK_READS_MAX) {
-      const some = rows.slice(at, at + REPACK_READS_MAX).map((row) => ({ row, extent: extentOfRow(row) }));
-      const contents = await Promise.all(some.map(({ extent }) => this.#contentOf(extent)));
-      for (const [each, { row, extent }] of some.entries()) {
-        const data = contents[each];
-        if (data === undefined || bytes + data.length > storage.blobBytesMax) continue;
-        packed.push(packedRow(row, data, bytes, extent.kind === 'blob' ? extent.blob : undefined));
-        bytes += data.length;
-      }
+  async #runBatch(need: Need): Promise<boolean> {
+    const { space, stopped } = this.#options;
+    const missingBytes = (): number => need.bytes - space.blobRoomOf(need.storageClass);
+    // A write to a pool with offline disks gets fewer shards too, and heal adds them to both.
+    const run = new Run(REPACK_RANKS, true);
+    const wantsMore = (): boolean => missingBytes() > 0 && (run.blobs === 0 || !this.#isBatchComplete);
+    const repack = async (): Promise<void> => {
+      const { sparseBytes, keptBytes } = await space.reclaimableOf(need.storageClass);
+      // A request that cannot fit is refused at once.
+      if (sparseBytes + keptBytes < missingBytes()) return;
+      for (const storageClass of await space.sparseClasses(need.storageClass)) await this.#repackWhile(run, storageClass, wantsMore);
+    };
+    if (stopped()) return false;
+    await repack();
+    if (run.blobs === 0 && missingBytes() > 0) {
+      await this.#measure(SHARED_MEASURE_URGENT_MS);
+      await repack();
     }
-    return packed;
+    if (missingBytes() <= 0) return true;
+    if (run.blobs > 0) await this.#release();
+    return run.blobs > 0;
   }
 
-  async #contentOf(extent: Extent): Promise<Buffer | undefined> {
-    if (extent.kind === 'inline') return extent.data;
-    const { metadataStore, storage, pins } = this.#options;
-    pins.pin(extent.blob);
+  /** True if a release is worth its index backup. */
+  get #isBatchComplete(): boolean {
+    return this.#batch.gainBytes >= this.#options.storage.blobBytesMax && this.#batch.ms >= RELEASE_TIME_FACTOR * this.#releaseMs;
+  }
+
+  /** Frees the old blobs. Resolves with true if there were any. */
+  async #release(): Promise<boolean> {
+    const { space, clock } = this.#options;
+    const startMs = clock.monotonicMs();
+    this.#batch = { gainBytes: 0, ms: 0 };
+    const freed = [await space.freeKept(), await space.freeDeleted()];
+    this.#releaseMs = clock.monotonicMs() - startMs;
+    return freed.includes(true);
+  }
+
+  async #repackWhile(run: Run, storageClass: number, isWanted: () => boolean | Promise<boolean>, after?: AfterGroup): Promise<void> {
+    const { stopped, clock } = this.#options;
+    while (!stopped() && (await isWanted())) {
+      const group = await this.#repackNext(run, storageClass);
+      if (group === undefined) return;
+      await after?.(group);
+      await clock.yield();
+    }
+  }
+
+  /** Repacks one group. If even the reserve has no room for it, this frees the old blobs, and then tries ever smaller groups. */
+  async #repackNext(run: Run, storageClass: number): Promise<Group | undefined> {
+    const { storage, stopped } = this.#options;
+    let bytesMax = Infinity;
+    while (!stopped()) {
+      const { group, refusal } = await this.#rewriting.enqueue(async () => {
+        const next = await this.#sparse.next({ storageClass, rankEnd: run.rankEnd, bytesMax });
+        const lacksDisks = next !== undefined && !run.mayLack && !storage.storesInFullAs(storageClass);
+        return { group: next, refusal: lacksDisks ? 'offline' : next && (await this.#rewrite(run, next)) };
+      });
+      if (refusal === 'offline') run.obstacles.add('disks are offline, so new blobs would lack shards');
+      if (group === undefined && bytesMax < Infinity) run.obstacles.add('the disks have no room for the data that is still in use');
+      if (group === undefined || refusal === 'offline') return undefined;
+      if (refusal === undefined) return group;
+      // A disk that has refused a write has released its reserve file, so the same size is tried once more.
+      if (!(await this.#release())) bytesMax = bytesMax === Infinity ? group.bytes : Math.floor(group.bytes / 2);
+    }
+    return undefined;
+  }
+
+  async #rewrite(run: Run, { sources, storageClass, gainBytes }: Group): Promise<'full' | 'offline' | undefined> {
+    const { meter, clock, metadataStore } = this.#options;
+    const startMs = clock.monotonicMs();
     try {
-      const location = await metadataStore.locations.find(extent.blob);
-      if (location === undefined) return undefined;
-      const data = Buffer.allocUnsafe(extent.bytes);
-      await metadataStore.locations.read(storage, location, extent.blobOffset, data);
-      return data;
-    } catch (error) {
-      if (error instanceof OperatingError) return undefined;
-      throw error;
-    } finally {
-      pins.unpin(extent.blob);
+      const options = { usesReserve: true, mayLack: run.mayLack };
+      const { unreadable, unreadableBlobs } = await this.#rewriter.rewrite(
+        sources,
+        metadataStore.classes.get(storageClass).number,
+        options,
+      );
+      if (unreadable !== undefined && run.obstacles.size === 0) run.obstacles.add(unreadable);
+      for (const blob of unreadableBlobs) this.#sparse.skip(blob);
+      run.blobs += sources.length - unreadableBlobs.length;
+    } catch (thrown) {
+      if (isErrno(thrown, 'ENOSPC')) return 'full';
+      if (thrown instanceof LackingShards) return 'offline';
+      throw asOperatingError(thrown);
     }
+    for (const { blob } of sources) await meter.measureIfOutdated(blob);
+    this.#batch.gainBytes += gainBytes;
+    this.#batch.ms += clock.monotonicMs() - startMs;
+    return undefined;
   }
-
-  async #store(packed: readonly Packed[]): Promise<void> {
-    if (packed.length > 0 && !this.#options.stopped()) await this.#options.packs.store(packed);
-  }
-}
-
-/** Returns the key ranges that hold the extents of these packs, in order and without overlaps. */
-function keyRangesOf(packs: readonly SparsePack[]): Pick<SparsePack, 'firstKey' | 'lastKey'>[] {
-  const ranges: { firstKey: Buffer; lastKey: Buffer }[] = [];
-  for (const { firstKey, lastKey } of [...packs].sort((a, b) => compareKeys(a.firstKey, b.firstKey))) {
-    const last = ranges.at(-1);
-    if (last === undefined || compareKeys(firstKey, last.lastKey) > 0) ranges.push({ firstKey, lastKey });
-    else if (compareKeys(lastKey, last.lastKey) > 0) last.lastKey = lastKey;
-  }
-  return ranges;
-}
-
-/** Groups neighbouring packs whose live data fits in one blob. */
-function groupsOf(packs: readonly Source[], blobBytesMax: number): Source[][] {
-  const groups: Source[][] = [];
-  for (const pack of packs) {
-    const group = groups.at(-1);
-    if (group !== undefined && fits(group, pack, blobBytesMax)) group.push(pack);
-    else groups.push([pack]);
-  }
-  return groups;
-}
-
-function fits(group: readonly Source[], pack: Source, blobBytesMax: number): boolean {
-  return (
-    group.reduce((sum, { bytes }) => sum + bytes, pack.bytes) <= Math.min(PACK_BYTES_MAX, blobBytesMax) &&
-    group.reduce((sum, { users }) => sum + users.length, pack.users.length) <= PACK_EXTENTS_MAX
-  );
-}
-
-/** Returns the offset at which an extent ends. */
-function endOf(row: Row): number {
-  const { offset, bytes } = extentOfRow(row);
-  return offset + bytes;
-}
-
-/** Returns how many extents remain if adjacent ones are merged. Holes stay holes. */
-function runsOf(extents: readonly Extent[]): number {
-  let end: number | undefined;
-  let runs = 0;
-  for (const { offset, bytes } of extents) {
-    if (offset !== end) runs++;
-    end = offset + bytes;
-  }
-  return runs;
 }

@@ -24,6 +24,8 @@ const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) 
   (change) => (change.usesQuotas ? change.chargeQuotas() : undefined),
   (change) => (change.usesOwnerQuotas ? change.ownerQuotas.finish(change) : undefined),
   (change) => change.settleReferences(),
+  // The hook above tells this one which blobs are gone.
+  (change) => change.usageIfUsed?.finish(),
   // An event names the version that the hooks above have given a file, and takes its number from the counters.
   (change, installed) => change.reports && installed.raiseEvents(change, change.reports),
   // The hooks above compare each inode with its old row, which this one replaces.

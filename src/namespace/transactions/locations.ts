@@ -45,8 +45,8 @@ export interface OtherPartitions {
   read(local: BlobId, loan: Loan, offset: number, out: Uint8Array): Promise<void>;
   /** Lets another process read a pinned blob. See `Storage.sourceOf`. */
   sourceOf(local: BlobId, loan: Loan): Promise<BlobSource | undefined>;
-  /** Counts their extents in the blob. Returns Infinity if they cannot be asked. */
-  usesOf(location: Location): Promise<number>;
+  /** Returns how much of the blob their extents cover, or Infinity if they cannot be asked. */
+  usedBytesOf(location: Location): Promise<number>;
 }
 
 export class Locations {

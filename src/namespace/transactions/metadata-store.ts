@@ -42,6 +42,7 @@ import { MirrorSet } from './mirror-set.js';
 import { SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
 import { SplitBuckets } from './split-buckets.js';
+import type { BlobSizes } from './usage-change.js';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
 /** An ETag has room for a change count of 48 bits, and an epoch has 20. */
@@ -53,6 +54,7 @@ export class MetadataStore {
   readonly snapshots: SnapshotSet;
   readonly classes: ClassSet;
   readonly clockWatch: ClockWatch;
+  readonly blobSizes: BlobSizes;
   readonly mirrors: MirrorSet = new MirrorSet(this);
   readonly splitBuckets: SplitBuckets = new SplitBuckets(this);
   /** The committed buckets, by their directories. The object store maintains them. */
@@ -77,8 +79,8 @@ export class MetadataStore {
   onContent: (ino: number) => void = () => undefined;
   /** Called for each name that a commit removed. */
   onNameRemoved: (parent: number, name: string) => void = () => undefined;
-  /** Estimates the references dropped from blobs that are still in use, and so how sparse packs may be. The repacker resets it. */
-  partialDrops = 0;
+  /** Called after a commit that has changed the usage of blobs. `isUnmeasured` says that it has left work for the meter. */
+  onUsage: (isUnmeasured: boolean) => void = () => undefined;
   /** The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents (I14). */
   changesMin = 0;
   /** The commits of `change`. While this stays the same, so do all files. */
@@ -99,6 +101,7 @@ export class MetadataStore {
     this.clockWatch = new ClockWatch(clock, index);
     this.snapshots = new SnapshotSet(index);
     this.classes = new ClassSet(storage);
+    this.blobSizes = storage;
     this.#storage = storage;
     this.#log = log;
     this.locations = new Locations(index, (location) => storage.current(location));
@@ -266,6 +269,7 @@ export class MetadataStore {
     this.snapshots.totals = change.snapshotTotals;
     for (const ino of change.contents) this.onContent(ino);
     for (const effect of change.effects) effect();
+    if (change.usageIfUsed !== undefined) this.onUsage(change.usageIfUsed.isUnmeasured);
   }
 
   /** Corrects the row of a blob that moved while the row was being committed. If that fails, the next start finds the new places. */

@@ -13,14 +13,11 @@ import { each, when, type Awaitable } from '../../base/async/awaitable.js';
 import { OperatingError } from '../../base/errors.js';
 import { looksLikeNumber, type BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import { KiB } from '../../base/limits.js';
 import type { Transaction, Range, Row, IndexStore } from '../../index/api/index-store.js';
 import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf, unusedKey, usedKey } from '../../index/schema/blob-rows.js';
-import type { DirentRow } from '../../index/schema/dirent-row.js';
-import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
+import { type DirentRow, decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
 import { GIVEN_UP } from '../../index/schema/extent-row.js';
-import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
-import { decodeInode, draftOf, encodeInode } from '../../index/schema/inode-row.js';
+import { type InodeRow, hasName, decodeInode, draftOf, encodeInode } from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { encodeQuota } from '../../index/schema/quota-row.js';
 import { encodeSnapshotTotals, snapshotTotalsKey, type SnapshotTotals } from '../../index/schema/snapshot-rows.js';
@@ -37,8 +34,7 @@ import {
   TABLES,
 } from '../../index/schema/tables.js';
 import { traitsOf } from '../../index/schema/traits.js';
-import type { Counters } from '../../index/schema/work-rows.js';
-import { encodeCounters } from '../../index/schema/work-rows.js';
+import { type Counters, encodeCounters } from '../../index/schema/work-rows.js';
 import { encodeLocation } from '../../storage/format/location-codec.js';
 import { hasLock } from '../api/locks.js';
 import type { ClassSet } from './class-set.js';
@@ -51,15 +47,14 @@ import { QuotaChange, type Quotas } from './quotas.js';
 import type { MirrorSet } from './mirror-set.js';
 import { RowSaver } from './row-saver.js';
 import type { SnapshotSet } from './snapshot-set.js';
+import { type BlobSizes, changesUsage, UsageChange } from './usage-change.js';
 
 /**
  * Estimates of the bytes that one collected inode and one collected blob add to the log entry. The row of a full compressed blob with the
  * widest code takes almost three times its estimate, for which the margin between CHANGE_STEP_BYTES and LOG_ENTRY_BYTES_MAX has room.
  */
 const INODE_ENTRY_BYTES = 96;
-const BLOB_ENTRY_BYTES = 320;
-/** The size of a typical small file. Cutting this much from an extent counts as one reference dropped from a pack. */
-const CUT_BYTES = 64 * KiB;
+const BLOB_ENTRY_BYTES = 384;
 
 /** A name that the transaction creates or, if it has no row, removes. */
 interface NameChange {
@@ -101,7 +96,7 @@ export interface CommittedState {
   readonly changesMin: number;
   readonly hasLocks: boolean;
   readonly hasOutbox: boolean;
-  partialDrops: number;
+  readonly blobSizes: BlobSizes;
   cachedInode(ino: number): InodeRow | undefined;
   cachedDirent(parent: number, name: string): DirentRow | typeof ABSENT | undefined;
   fix(old: Location, now: Location): void;
@@ -139,6 +134,7 @@ export class MetadataTransaction implements Transaction {
   #names: Map<string, NameChange> | undefined;
   #registered: Map<BlobId, PendingBlob> | undefined;
   #saver: RowSaver | undefined;
+  #usage: UsageChange | undefined;
 
   constructor(metadataStore: CommittedState, tx: Transaction) {
     this.#metadataStore = metadataStore;
@@ -162,6 +158,16 @@ export class MetadataTransaction implements Transaction {
 
   get ownerQuotas(): OwnerQuotaChange {
     return (this.#ownerQuotas ??= new OwnerQuotaChange(this.#metadataStore.ownerQuotas, this.#metadataStore.recordsWriters));
+  }
+
+  /** Keeps the rows that tell how much of each blob is in use. */
+  get usage(): UsageChange {
+    return (this.#usage ??= new UsageChange(this, this.#metadataStore.locations, this.#metadataStore.blobSizes));
+  }
+
+  /** Undefined unless the transaction has used `usage`. */
+  get usageIfUsed(): UsageChange | undefined {
+    return this.#usage;
   }
 
   /** False if neither the pool nor this transaction has a quota. */
@@ -192,6 +198,7 @@ export class MetadataTransaction implements Transaction {
     this.save(key);
     this.#showGuards(key, false);
     if (key[0] === TABLES.extent) this.classWatch?.wroteExtent(key, value);
+    if (changesUsage(key)) this.usage.wroteHolder(key);
     this.#tx.put(key, value);
   }
 
@@ -202,6 +209,7 @@ export class MetadataTransaction implements Transaction {
   delete(key: Uint8Array, valueBytes = 0): void {
     this.save(key, valueBytes);
     this.#showGuards(key, true);
+    if (changesUsage(key)) this.usage.wroteHolder(key);
     this.#tx.delete(key);
   }
 
@@ -357,13 +365,7 @@ export class MetadataTransaction implements Transaction {
     if (this.contents.at(-1) !== ino) this.contents.push(ino);
   }
 
-  /** Records that `bytes` were cut from an extent. The rest of the extent keeps the blob and all of its space. */
-  cutBlob(bytes: number): void {
-    this.onCommit(() => {
-      this.#metadataStore.partialDrops += bytes / CUT_BYTES;
-    });
-  }
-
+  /** Counts the references of rows other than extents. For extents, see ../content/extent-rows.ts. */
   addReferences(blob: BlobId, count: number): void {
     if (blob === GIVEN_UP) return;
     this.#references ??= new Map();
@@ -435,6 +437,7 @@ export class MetadataTransaction implements Transaction {
     const { blob } = registered.location;
     const location = encodeLocationRow(encodeLocation(registered.location));
     assert(delta >= 0, () => `blob ${blob} is registered with ${delta} references`);
+    if (delta === 0) this.#usage?.remove(blob);
     if (delta === 0) this.put(freeKey(blob, 0), location);
     else {
       this.put(blobKey(blob), location);
@@ -456,12 +459,8 @@ export class MetadataTransaction implements Transaction {
     assert(after >= 0, () => `blob ${blob} has ${after} references`);
     if (after > 1) this.put(referencesKey(blob), encodeReferences(after));
     else if (before > 1) this.delete(referencesKey(blob));
-    if (delta < 0 && after > 0) {
-      this.onCommit(() => {
-        this.#metadataStore.partialDrops -= delta;
-      });
-      return;
-    }
+    if (delta < 0 && after > 0) return;
+    if (after === 0) this.usage.remove(blob);
     return when(this.get(usedKey(blob)), (value) => {
       // A lost blob has no space to free, and must not keep its file from being deleted.
       if (value === undefined && delta < 0) {

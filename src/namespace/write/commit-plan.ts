@@ -11,7 +11,8 @@ import { COMMIT_INLINE_BYTES_MAX } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
-import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import { FREE_SHARE_OF_POOL, PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import { repackedBytesMin } from '../transactions/blob-usage.js';
 import { bypassesCache } from './runs.js';
 
 /** Adjacent dirty bytes in one window. */
@@ -39,7 +40,7 @@ function packable(bytes: number): number {
   return bytes > PACK_EXTENT_BYTES_MIN ? bytes : 0;
 }
 
-export type CommitPlannerOptions = Pick<CoreParts, 'storage' | 'writer' | 'memory'>;
+export type CommitPlannerOptions = Pick<CoreParts, 'storage' | 'writer' | 'memory' | 'space'>;
 
 export class CommitPlanner {
   readonly #options: CommitPlannerOptions;
@@ -65,12 +66,12 @@ export class CommitPlanner {
   }
 
   #prepareAny(writeBuffer: WriteBuffer, storageClass: number): Awaitable<Prepared> {
-    const { storage } = this.#options;
     const extents: Extent[] = [];
     const small: DirtyRange[] = [];
     const stores: Stores[] = [];
+    const aloneBytesMin = this.#aloneBytesMin(writeBuffer, storageClass);
     for (const range of this.#dirtyRanges(writeBuffer, extents)) {
-      if (range.end - range.start < storage.smallBytesMax) small.push(range);
+      if (range.end - range.start < aloneBytesMin) small.push(range);
       else
         stores.push({
           ranges: [range],
@@ -89,6 +90,17 @@ export class CommitPlanner {
       extents.sort((a, b) => a.offset - b.offset);
       return { extents, blobs, packableBytes };
     });
+  }
+
+  /**
+   * Returns the size from which a range gets a blob of its own. Such a blob is freed whole when its range is overwritten again, but its
+   * headers take up to a quarter more space. While space is short, the repacker would soon have to join it with others.
+   */
+  #aloneBytesMin(writeBuffer: WriteBuffer, storageClass: number): number {
+    const { storage, space } = this.#options;
+    const plentyBytes = Math.max(space.usableBytesOf(storageClass) * FREE_SHARE_OF_POOL, 2 * writeBuffer.liveBytes());
+    if (writeBuffer.ranges.size === 1 || space.blobRoomOf(storageClass) >= plentyBytes) return storage.smallBytesMax;
+    return Math.max(storage.smallBytesMax, repackedBytesMin(storage.profileOf(storageClass).k, storage.blobBytesMax));
   }
 
   /** Waits for the blobs, and adds their extents to `extents`. */

@@ -70,7 +70,7 @@ interface Step {
   inline: number[];
 }
 
-export interface CommitterOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'writer' | 'memory'> {
+export interface CommitterOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'writer' | 'memory' | 'space'> {
   /** Used to yield between the steps of a long commit. */
   readonly clock: Pick<Clock, 'yield'>;
   readonly writeBack: WriteBack;

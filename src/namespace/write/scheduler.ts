@@ -108,6 +108,11 @@ export class CommitScheduler {
     return aFewAtOnce(activeInodes, (active) => this.#commit(active));
   }
 
+  /** Commits those of the files in which written data replaces other data. A file that is being replaced as a whole is left alone. */
+  commitOverwrites(activeInodes: readonly ActiveInode[]): Promise<void> {
+    return this.commitAll(activeInodes.filter(overwrites));
+  }
+
   async #commit(active: ActiveInode): Promise<void> {
     await this.#committer.commit(active);
     await this.#pause();
@@ -136,6 +141,12 @@ export class CommitScheduler {
     // The commit must not start synchronously, because the writer that filled the memory is still using its write buffer.
     void this.#tasks.finish(() => Promise.resolve().then(() => this.#commitDue(active)));
   }
+}
+
+function overwrites({ current, committing, row, restoring }: ActiveInode): boolean {
+  const writeBuffers = [committing, current].filter((writeBuffer) => writeBuffer !== undefined);
+  if (restoring || writeBuffers.some(({ cutOffset }) => cutOffset < Infinity)) return false;
+  return writeBuffers.some((writeBuffer) => writeBuffer.coveredBytes(0, row.size) > 0 || writeBuffer.hasDeadBlobs);
 }
 
 /** Limits concurrency, because the queue of waiting transactions is bounded and a refused commit would lose written data. */

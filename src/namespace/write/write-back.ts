@@ -49,6 +49,8 @@ export class WriteBack {
   readonly staleSizes: StaleSizes;
   /** Called when an inode gains a write buffer, and with `urgent` when that has too many separate ranges. */
   onDirty: (active: ActiveInode, urgent: boolean) => void = () => undefined;
+  /** Commits the writes that replace stored data, whose space can be freed only afterwards. */
+  commitOverwrites: () => Promise<void> = () => Promise.resolve();
   #counter = 0;
 
   constructor(options: WriteBackOptions) {
@@ -258,21 +260,24 @@ export class WriteBack {
 
   /** Uncommitted data counts as used. */
   #hasRoom(bytes: number, storageClass?: number): boolean {
-    const { space } = this.#options;
-    const free = space.freeBytesOf(storageClass) - bytes;
-    if (free >= this.#memory.budget.usedBytes) return true;
+    const free = this.#options.space.freeBytesOf(storageClass) - bytes;
+    return free >= this.#memory.budget.usedBytes || free >= this.#pendingBytes();
+  }
+
+  #pendingBytes(): number {
     let pendingBytes = 0;
     for (const active of this.#dirty.values())
       for (const writeBuffer of [active.committing, active.current]) pendingBytes += writeBuffer?.liveBytes() ?? 0;
-    return free >= pendingBytes;
+    return pendingBytes;
   }
 
   async #makeRoom(bytes: number, storageClass: number | undefined): Promise<void> {
     const { space, metadataStore } = this.#options;
     const { name, group } = metadataStore.classes.get(storageClass);
     const full = storageClass === undefined || group === '' ? 'the pool is full' : `the disks of the storage class "${name}" are full`;
+    await this.commitOverwrites();
     while (!this.#hasRoom(bytes, storageClass))
-      if (!(await space.reclaim()) && !this.#hasRoom(bytes, storageClass))
+      if (!(await space.reclaim({ bytes: bytes + this.#pendingBytes(), storageClass })) && !this.#hasRoom(bytes, storageClass))
         throw (
           space.refusalOf(storageClass) ??
           new OperatingError('ENOSPC', full, { hint: 'Delete files, and any snapshots that hold them, or add a disk.' })

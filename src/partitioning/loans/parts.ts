@@ -6,7 +6,7 @@ import type { LoanCall, LoanPeers } from '../../namespace/api/loans.js';
 
 export interface LoanParts extends Pick<
   NamespaceParts,
-  'metadataStore' | 'storage' | 'pins' | 'clock' | 'tasks' | 'log' | 'stopped' | 'epoch' | 'newWriteBackId'
+  'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'tasks' | 'log' | 'stopped' | 'epoch' | 'newWriteBackId'
 > {
   readonly changes: { first(feature: 'loans', body: () => Promise<void>): Promise<void> };
   readonly classes: { recordStandard(): Promise<void> };

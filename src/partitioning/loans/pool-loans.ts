@@ -20,6 +20,7 @@ import { Link, type LoanParts } from './parts.js';
 import { Reconciler } from './reconciler.js';
 import { Losses } from './losses.js';
 import { BorrowedReads } from './borrowed-reads.js';
+import { SharedSpace } from './shared-space.js';
 import { SharedUses } from './shared-uses.js';
 import type { Loan } from '../../base/data/location.js';
 
@@ -46,6 +47,7 @@ export class PoolLoans implements Loans {
     this.#reads = new BorrowedReads(parts, link);
     this.losses = new Losses(parts, link, this.#borrower);
     const uses = new SharedUses(parts, link);
+    const sharedSpace = new SharedSpace(parts, link);
     this.service = {
       origins: async (blobs) => Promise.all(blobs.map((blob) => originOf(parts, link.peers.partition, blob))),
       update: (request) => this.#lender.update(request),
@@ -57,11 +59,13 @@ export class PoolLoans implements Loans {
       examine: (request) => this.losses.examine(request),
       prove: (blob) => this.losses.prove(blob),
       uses: ({ lender, blob }) => uses.here(lender, blob),
+      reclaim: () => sharedSpace.reclaimHere(),
     };
+    parts.space.othersReclaimer = () => sharedSpace.reclaimElsewhere();
     metadataStore.locations.others = {
       read: (...range) => this.#reads.read(...range),
       sourceOf: (local, loan) => this.#reads.sourceOf(local, loan),
-      usesOf: (location) => uses.elsewhere(location),
+      usedBytesOf: (location) => uses.elsewhere(location),
     };
   }
 

@@ -66,7 +66,7 @@ export class DiskContents {
 
   /** Call it before anything is written. */
   follow(locations: Pick<Locations, 'onPlaced'>, jobs: Pick<JobRunner, 'history'>): void {
-    this.#lastMoves = () => ['convert', 'heal', 'drain', 'rebalance'].map((kind) => jobs.history(kind)[0]);
+    this.#lastMoves = () => ['convert', 'heal', 'drain', 'rebalance', 'compact'].map((kind) => jobs.history(kind)[0]);
     locations.onPlaced = (location, isBorrowed) => {
       for (const tally of this.#placed) tally.add(location, [], isBorrowed);
     };

@@ -23,9 +23,10 @@ import {
 } from '../limits.js';
 import { indexGroup } from '../members/index-protection.js';
 import type { BackupJobs } from './index-backup-job.js';
+import { IndexBackupRoom } from './index-backup-room.js';
 
-export interface RenewalOptions extends Pick<ServiceParts, 'diskSet' | 'tasks' | 'clock' | 'log'> {
-  readonly namespace: Pick<PoolNamespace, 'kept' | 'space'>;
+export interface RenewalOptions extends Pick<ServiceParts, 'diskSet' | 'storage' | 'tasks' | 'clock' | 'log'> {
+  readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
   readonly index: Pick<IndexStore, 'get'>;
@@ -38,6 +39,7 @@ export class IndexBackupRenewal {
   readonly #options: RenewalOptions;
   readonly #task: Task;
   readonly #lock = new Mutex();
+  readonly #room: IndexBackupRoom;
   /** When the kept blobs have waited long enough. Those of an earlier daemon have. */
   #dueMs: number | undefined = -Infinity;
   #notBeforeMs = -Infinity;
@@ -47,6 +49,7 @@ export class IndexBackupRenewal {
 
   constructor(options: RenewalOptions) {
     this.#options = options;
+    this.#room = new IndexBackupRoom(options);
     this.#task = options.tasks.add({
       name: 'index-backup-renewal',
       what: 'the index backup that must precede freeing the old copies of moved data',
@@ -93,6 +96,7 @@ export class IndexBackupRenewal {
     const { namespace, backups, diskSet, clock } = this.#options;
     const nowMs = clock.monotonicMs();
     const { membership } = diskSet;
+    await this.#room.update();
     // The disks that are leaving may hold the newest backup, and a higher parity calls for more copies.
     if (membership !== this.#counted && nowMs >= this.#notBeforeMs && (await this.#cover())) this.#counted = membership;
     if (!(await namespace.kept.any())) {

@@ -18,6 +18,7 @@ import { Heal, type HealResult } from '../../durability/repair/heal.js';
 import { FullScrub } from '../../durability/metadata/full-scrub.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import { Convert } from '../../durability/repair/convert.js';
+import { Compact } from '../../durability/space/compact.js';
 import { Dedup } from '../../durability/space/dedup.js';
 import { freeStranded } from '../../durability/space/orphans.js';
 import { SearchScope } from '../../durability/space/search-scope.js';
@@ -107,8 +108,6 @@ export class Services {
   #countWanted = false;
   /** When all blobs are to be counted in any case. */
   #countAtMs = -Infinity;
-  /** The search for sparse packs that follows a start waits for the first count. */
-  #repackPutOff = false;
   #healTriedMs = -Infinity;
   /** The last time that a blob was endangered. */
   #endangeredMs = -Infinity;
@@ -149,6 +148,7 @@ export class Services {
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));
     jobs.register(new Dedup({ ...movers, renewal: this.renewal, collector: this.#collector, onDamage: (damage) => this.damaged(damage) }));
+    jobs.register(new Compact({ ...options, renewal: this.renewal }));
     this.#dedup = new DedupStarter({ ...options, tasks });
     diskSet.onChange((_, disk) => {
       // Records that were freed while a disk was offline are still on it.
@@ -195,8 +195,8 @@ export class Services {
   start(): void {
     this.#resumePasses();
     this.#collector.start();
-    this.#options.namespace.space.reclaimer = async () =>
-      (await this.#collector.reclaim()) || ((await this.renewal.releaseNow()) && this.#collector.reclaim());
+    this.#options.namespace.space.reclaimer = () => this.#collector.reclaim();
+    this.#options.namespace.space.keptReclaimer = async () => (await this.renewal.releaseNow()) && this.#collector.reclaim();
     this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
     this.#dedup.task.start();
@@ -288,13 +288,12 @@ export class Services {
   }
 
   #resumePasses(): void {
-    const { passes, clock, namespace } = this.#options;
+    const { passes, clock } = this.#options;
     if (passes === undefined) return;
     const step = (): Promise<void> => passes.save(this.#intactAt);
     this.#tasks.add({ name: 'last-passes', what: 'recording the last count', effect: 'writes', everyMs: POLL_MS, step }).start();
     if (passes.intactAt === undefined) return;
     this.#countAtMs = clock.monotonicMs() + COUNT_INTERVAL_MS - 1000 * Math.abs(clock.now().seconds - passes.intactAt);
-    [this.#repackPutOff, namespace.metadataStore.partialDrops] = [true, 0];
   }
 
   /** When all blobs were found intact, unless another count is needed. */
@@ -398,8 +397,6 @@ export class Services {
     if (wanted && !this.#stopped) {
       await jobs.start('heal');
       this.#countAtMs = nowMs + COUNT_INTERVAL_MS;
-      if (this.#repackPutOff) this.#options.namespace.metadataStore.partialDrops = Infinity;
-      this.#repackPutOff = false;
     }
     if (requests === this.#healRequests) this.#healWanted = this.#countWanted = this.#doubtsWanted = false;
   }

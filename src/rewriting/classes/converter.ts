@@ -18,7 +18,7 @@ import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS, PACK_BYTES_MAX, PACK_EXTENTS_MA
 import { CONVERT_FREE_SHARE } from '../limits.js';
 import { queuedConversion } from '../../namespace/transactions/class-watch.js';
 import { BlobRewriter, sourceOf, type RewriterOptions, type Source } from '../../namespace/packing/blob-rewriter.js';
-import { BlobUsers, blobUserOf, locationOf, referencesTo, unchangedUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { BlobBatch, blobUserOf, locationOf, referencesTo, unchangedUsers, type BlobUser } from '../../namespace/packing/blob-users.js';
 
 export interface ConverterOptions extends RewriterOptions {
   readonly space: Space;
@@ -79,7 +79,7 @@ class Pass {
   readonly #blocked = new Set<number>();
   /** The sources that wait for a common blob, by class. */
   readonly #packs = new Map<number, Source[]>();
-  #batch: BlobUsers;
+  #batch: BlobBatch;
   /** The inodes whose blobs are all in the batch, or converted. */
   #files: number[] = [];
   #rowsSincePause = 0;
@@ -92,7 +92,7 @@ class Pass {
     private readonly racedBefore: ReadonlySet<BlobId>,
   ) {
     this.#rewriter = new BlobRewriter(options);
-    this.#batch = new BlobUsers(options.metadataStore);
+    this.#batch = new BlobBatch(options);
   }
 
   async run(): Promise<void> {
@@ -105,7 +105,7 @@ class Pass {
         for await (const { user, storageClass } of this.#mismatches(ino)) {
           if (this.#blocked.has(storageClass)) continue;
           if (this.#batch.isFull && !this.#batch.has(user.extent.blob)) await this.#convertBatch();
-          await this.#batch.add(user);
+          await this.#batch.add(user.extent.blob);
         }
         if (this.#files.push(ino) >= CONVERT_EXTENTS_MAX) await this.#convertBatch();
       }
@@ -150,8 +150,8 @@ class Pass {
 
   async #convertBatch(): Promise<void> {
     const [batch, files] = [this.#batch, this.#files];
-    [this.#batch, this.#files] = [new BlobUsers(this.options.metadataStore), []];
-    for (const [blob, users] of await batch.complete(this.control.pause)) await this.#convertBlob(blob, users);
+    [this.#batch, this.#files] = [new BlobBatch(this.options), []];
+    for (const [blob, users] of await batch.users(this.control.pause)) await this.#convertBlob(blob, users);
     for (const storageClass of [...this.#packs.keys()]) await this.#storePack(storageClass);
     for (let at = 0; at < files.length; at += CHANGE_STEP_ROWS) await this.#dequeue(files.slice(at, at + CHANGE_STEP_ROWS));
   }
@@ -234,9 +234,10 @@ class Pass {
     const { storage, space } = this.options;
     if (!storage.storesInFullAs(storageClass))
       throw new OperatingError('EIO', 'too few of its disks are online, so new blobs would lack shards');
-    const hasRoom = (): boolean => space.freeBytesOf(storageClass) - bytes >= space.usableBytesOf(storageClass) * CONVERT_FREE_SHARE;
+    const need = { bytes: bytes + space.usableBytesOf(storageClass) * CONVERT_FREE_SHARE, storageClass };
+    const hasRoom = (): boolean => space.freeBytesOf(storageClass) >= need.bytes;
     while (!hasRoom())
-      if (!(await space.reclaim()) && !hasRoom())
+      if (!(await space.reclaim(need)) && !hasRoom())
         throw new OperatingError('ENOSPC', 'its disks are nearly full; delete data or add a disk');
   }
 

@@ -14,7 +14,7 @@ import { borrowersOf } from '../../namespace/content/kept-blobs.js';
 import { bytesOfSpans, without } from '../../namespace/content/saved-ranges.js';
 import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS } from '../../namespace/limits.js';
 import { DEDUP_CACHE_MAX, DEDUP_SHARE_MIN } from '../limits.js';
-import { BlobUsers, blobUserOf, locationOf, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { BlobBatch, blobUserOf, locationOf, type BlobUser } from '../../namespace/packing/blob-users.js';
 import { BlobReader, type ReadBlob } from './blob-reader.js';
 import type { HashTable } from './hash-table.js';
 import { Matcher, unmatched, type Hashed } from './matcher.js';
@@ -53,12 +53,11 @@ export class Pass {
   }
 
   async #scan(): Promise<void> {
-    const { metadataStore } = this.parts;
     const { directory = ROOT_INO, below } = this.run;
     const first = await this.#plan(directory === ROOT_INO ? this.#allBlobs() : this.#blobsInScope());
     if (first >= below) return;
     const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
-    let batch = new BlobUsers(metadataStore);
+    let batch = new BlobBatch(this.parts);
     for await (const users of this.#extents(first))
       for (const user of users) {
         const { blob } = user.extent;
@@ -71,10 +70,10 @@ export class Pass {
           }
           if (batch.isFull) {
             await this.#examineAll(batch);
-            batch = new BlobUsers(metadataStore);
+            batch = new BlobBatch(this.parts);
           }
         }
-        await batch.add(user);
+        await batch.add(blob);
       }
     await this.#examineAll(batch);
   }
@@ -141,9 +140,9 @@ export class Pass {
     this.run.totals.leftBytes[obstacle] += contentBytesOf(location);
   }
 
-  async #examineAll(batch: BlobUsers): Promise<void> {
+  async #examineAll(batch: BlobBatch): Promise<void> {
     const { totals, number, pause } = this.run;
-    for await (const read of this.#reader.each(await batch.complete(pause))) {
+    for await (const read of this.#reader.each(await batch.users(pause))) {
       const { location, hashed, isFinished, isUnreadable } = read;
       if (isUnreadable) this.#leave(location, 'unhealthy');
       if (hashed === undefined) await this.table.record(location.blob, isFinished ? FINISHED : number);

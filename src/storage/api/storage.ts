@@ -18,6 +18,8 @@ export interface BlobProfile {
   readonly m: number;
   /** The zstd level, or 0 for no compression. */
   readonly compressionLevel: number;
+  /** The blob may use most of the disks' reserve, because storing it lets the caller free more space than it takes. */
+  readonly usesReserve?: boolean;
 }
 
 /** A storage class, as placement needs to know it. The compression level of class 0 is ignored, because that is the pool's setting. */
@@ -311,6 +313,8 @@ export interface Storage {
    * Returns the pool's capacity. The disks' figures may be a second old, adjusted for later stores and frees; `fresh` queries them again.
    */
   capacity(fresh?: boolean, storageClass?: number): Promise<PoolCapacity>;
+  /** Keeps room for an index backup of this size on each disk, because the space of moved data is freed only after one (I14). */
+  reserveForIndexBackup(bytes: number): void;
   /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
   indexRoomBytes(): Promise<number>;
   close(): Promise<void>;

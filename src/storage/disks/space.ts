@@ -1,7 +1,7 @@
 /**
  * Tracks the free space of each disk for placement and statfs. The disks are queried at most once per CAPACITY_AGE_MS, and the figures are
  * adjusted in between as records are placed and freed. Directories on one file system share its space. Part of each disk is reserved for
- * the log, the replica and heal.
+ * the log, the replica, heal and the repacker.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -13,7 +13,7 @@ import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { type SizedDisk, usableBytes } from './capacity.js';
 import { shardsThatFit, zoneLimit, type Candidate } from './placement.js';
 import type { ClassLayout, PoolCapacity } from '../api/storage.js';
-import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN } from '../limits.js';
+import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN, REPACK_RESERVE_LEFT } from '../limits.js';
 
 /** Returns the space on a disk of this size that new blobs may not use. */
 export function reserveBytes(totalBytes: number): number {
@@ -46,6 +46,8 @@ interface Answer {
 }
 
 export class Space {
+  /** See `Storage.reserveForIndexBackup`. */
+  indexBackupBytes = 0;
   readonly #diskSet: DiskSet;
   readonly #clock: Clock;
   readonly #unfilledBytes: (disk: DiskNumber) => number;
@@ -152,6 +154,13 @@ export class Space {
     if (known) known.freeBytes = 0;
   }
 
+  /** Returns the space that must stay free on a disk. A large index backup adds to it what does not fit in the repacker's margin. */
+  #unusedBytes({ totalBytes }: Known, reserve: number): number {
+    const fullBytes = reserveBytes(totalBytes);
+    const backupBytes = reserve === 0 ? 0 : Math.max(0, this.indexBackupBytes - (fullBytes * REPACK_RESERVE_LEFT) / 2);
+    return reserve * fullBytes + backupBytes;
+  }
+
   /**
    * Returns those of the members that are online and have room for `bytes` more.
    * @param reserve the fraction of the reserve to leave unused: 1 for new blobs, less for heal
@@ -161,7 +170,7 @@ export class Space {
     for (const { member, disk } of members) {
       const known = this.#known.get(member.number);
       if (!disk || !known) continue;
-      const freeBytes = known.freeBytes - reserve * reserveBytes(known.totalBytes);
+      const freeBytes = known.freeBytes - this.#unusedBytes(known, reserve);
       if (freeBytes >= bytes) candidates.push({ disk: member.number, zone: member.zone, freeBytes });
     }
     return candidates;
@@ -188,12 +197,11 @@ export class Space {
       const known = this.#known.get(member.number);
       if (!known) continue;
       const place = { disk: member.number, zone: member.zone };
-      const reserve = reserveBytes(known.totalBytes);
-      all.push({ ...place, bytes: Math.max(0, known.totalBytes - reserve) });
+      all.push({ ...place, bytes: Math.max(0, known.totalBytes - reserveBytes(known.totalBytes)) });
       if (!disk || readOnly) continue;
       rawTotalBytes += known.totalBytes;
       rawFreeBytes += Math.max(0, known.freeBytes);
-      free.push({ ...place, bytes: Math.max(0, known.freeBytes - reserve) });
+      free.push({ ...place, bytes: Math.max(0, known.freeBytes - this.#unusedBytes(known, 1)) });
     }
     const there = shardsThatFit(free, limit);
     const refusal =

@@ -23,6 +23,7 @@ import { recordBytesOf, shardRecord } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
 import type { Place } from '../segments/disk-segments.js';
 import { tooFewDisks } from '../disks/space.js';
+import { REPACK_RESERVE_LEFT } from '../limits.js';
 
 /**
  * Why shards are written:
@@ -33,7 +34,12 @@ import { tooFewDisks } from '../disks/space.js';
 export type Purpose = 'store' | 'heal' | 'move';
 
 /** The fraction of the reserve that each purpose leaves unused. */
-const reserveLeft: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, move: 0 };
+const RESERVE_LEFT: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, move: 0 };
+
+/** A repack leaves less than heal does, so that it can make room for a heal that has used up its share. */
+function reserveLeft({ purpose, usesReserve }: WriteRequest): number {
+  return usesReserve === true ? REPACK_RESERVE_LEFT : RESERVE_LEFT[purpose];
+}
 
 /**
  * Writes the content of the placed records, like `StripeIo.store`, and resolves to those that failed. A rejection ends the write. An
@@ -43,6 +49,8 @@ export type Fill = (records: readonly ShardRecord[], watch: StoreWatch, location
 
 export interface WriteRequest {
   readonly purpose: Purpose;
+  /** See `BlobProfile.usesReserve`. */
+  readonly usesReserve?: boolean | undefined;
   /** The blob's location, in which the shards to be written are missing. */
   readonly location: Location;
   readonly shards: readonly number[];
@@ -194,12 +202,12 @@ export class Writer {
 
   /** Can disks that are quick, and have none of this blob, take the pending shards, and those that these disks are late with? */
   #othersTake(write: Write, late: readonly DiskNumber[]): boolean {
-    const { location, purpose } = write.request;
+    const { location } = write.request;
     const { k, m } = location;
     const taken = write.shards.filter(({ disk }) => disk !== 0 && !late.includes(disk)).map(({ disk }) => this.#pool.zoneOf(disk));
     const limit = this.#pool.zoneLimit(k, m, write.group);
     const others = this.#free(write).filter(({ member }) => member.state === 'active' && !write.full.has(member.number));
-    const roomy = this.#pool.space.withRoom(others, recordBytesOf(location.bytes, k), reserveLeft[purpose]);
+    const roomy = this.#pool.space.withRoom(others, recordBytesOf(location.bytes, k), reserveLeft(write.request));
     const quick = roomy.filter(({ disk }) => !late.includes(disk) && !this.#pool.isSlow(disk));
     return shardsThatFit(quick, limit, taken) >= Math.max(late.length, write.pending.length);
   }
@@ -225,7 +233,7 @@ export class Writer {
     const all = this.#free(write);
     const online = this.#taking(all, pending.length, limit, taken);
     const roomy = online.filter(({ member }) => !write.full.has(member.number));
-    let candidates = space.withRoom(roomy, recordBytesOf(bytes, k), reserveLeft[request.purpose]);
+    let candidates = space.withRoom(roomy, recordBytesOf(bytes, k), reserveLeft(request));
     // Slow disks only where the others have no room.
     const quick = candidates.filter(({ disk }) => !this.#pool.isSlow(disk));
     if (shardsThatFit(quick, limit, taken) >= pending.length) candidates = quick;

@@ -3,8 +3,10 @@ import { useState } from 'preact/hooks';
 import type { JobReport } from '../../monitoring/api/status-report.js';
 import type { JobAction } from '../../pool/jobs/jobs.js';
 import type { ScrubResult } from '../../durability/scrub/scrub.js';
+import type { CompactResult } from '../../durability/space/compact.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
 import { dedupSentences } from '../../monitoring/api/dedup-text.js';
+import { compactSentences } from '../../monitoring/api/space-text.js';
 import { control } from '../api/client.js';
 import { isActive, jobName, JobProgress } from '../overview/job-progress.js';
 import { Message } from '../overview/message.js';
@@ -45,6 +47,10 @@ const KINDS: Readonly<Record<string, Kind>> = {
     afterCancel: 'Data that is shared stays so.',
     pauses: true,
   },
+  compact: {
+    purpose: 'Frees the space of deleted and overwritten data now. The pool also does that when space runs short.',
+    afterCancel: 'The rest of the space is freed when it is needed.',
+  },
   drain: { purpose: 'Moves all data off the disks that are draining.' },
 };
 
@@ -69,6 +75,7 @@ function lastRun({ kind, state, started_at: startedAt, finished_at: finishedAt, 
   if (startedAt === null || finishedAt === null) return undefined;
   const findings = kind === 'scrub' && state === 'done' && result !== null ? [scrubFindings(result as ScrubResult)] : [];
   if (kind === 'dedup' && result !== null) findings.push(...dedupSentences(result as DedupResult));
+  if (kind === 'compact' && result !== null) findings.push(...compactSentences(result as CompactResult));
   const ended = `The last run ended ${formatAgo(finishedAt)} and took ${formatDuration(Math.max(1, finishedAt - startedAt))}.`;
   return [ended, ...findings, ...(message === null ? [] : [sentence(message)])].join(' ');
 }
@@ -125,7 +132,7 @@ function neverRun(kind: string): JobReport {
 }
 
 export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; readonly readOnly: boolean }) {
-  const always = ['scrub', 'heal', 'rebalance', 'dedup'];
+  const always = ['scrub', 'heal', 'rebalance', 'dedup', 'compact'];
   const shown = [
     ...always.map((kind) => jobs.find((job) => job.kind === kind) ?? neverRun(kind)),
     ...jobs.filter(

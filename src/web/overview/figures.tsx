@@ -1,5 +1,6 @@
 /** The overview's key figures: how many disks may fail, the space, the number of files, and the last scrub. */
 import type { ComponentChildren } from 'preact';
+import { spaceUseText } from '../../monitoring/api/space-text.js';
 import type { StatusReport } from '../../monitoring/api/status-report.js';
 import { formatAgo, formatBytes, formatCount, plural } from '../ui/format.js';
 import { Progress } from '../ui/indicators.js';
@@ -51,6 +52,7 @@ function Space({ status }: Props) {
       <p class="muted small">
         {formatBytes(status.used_bytes)} stored, {formatBytes(status.usable_bytes)} in all
       </p>
+      {status.space && <p class="muted small">{spaceUseText(status.space)}</p>}
       {saved > 0 && <p class="muted small">Shared data saves {formatBytes(saved)}</p>}
     </Figure>
   );

@@ -52,7 +52,8 @@ t.test('a long content falls in bounded steps, and the name goes at once', async
   await pool.index.durable();
   await collector.collect();
   test.ok(pool.log.entries.length - before >= 12, 'in steps');
-  test.same([...(await rowsByTable(pool.index)).keys()].sort(), ['c', 'i']);
+  await pool.namespace.packer.repackAll();
+  test.same([...(await rowsByTable(pool.index)).keys()].sort(), ['c', 'i', 's']);
   test.equal(pool.storage.blobs.size, 0);
   test.equal(collector.status().contents, 1);
 });

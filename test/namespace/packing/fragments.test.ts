@@ -93,15 +93,15 @@ async function extentsOf({ index, namespace }: Pool, ino: number): Promise<numbe
   return (await index.scan(extentRange(ino, generation, 0, undefined, 10_000))).map((row) => extentOfRow(row).bytes);
 }
 
-t.test('a file with a blob of which nobody can tell how many refer to it is left alone, and the next one is not', async (test) => {
+t.test('a window with a blob whose reference count is damaged is left alone, and the others are not', async (test) => {
   const { pool, file } = await fragmented(test);
   const { index, namespace, logged } = pool;
   const { mend } = await damageRow(index, tableRange(TABLES.references, 1));
-  test.match(await namespace.packer.repackAll(), { windows: 0 });
+  test.match(await namespace.packer.repackAll(), { windows: WINDOWS - 1 });
   test.match(logged.join(), new RegExp(`skipped inode ${file.ino} because`));
   test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
   await mend();
-  test.match(await namespace.packer.repackAll(), { windows: WINDOWS }, 'once the row is repaired it is processed');
+  test.match(await namespace.packer.repackAll(), { windows: 1 }, 'once the row is repaired it is processed');
   test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
 });
 

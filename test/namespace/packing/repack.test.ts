@@ -44,7 +44,6 @@ t.test('the space of deleted neighbours comes back', async (test) => {
   await collect(pool);
   const full = pool.storage.usedBytes;
   test.ok(full > 600_000, 'each pack has something live in it');
-  test.ok(pool.namespace.metadataStore.partialDrops > 300);
   const { sparsePacks } = await pool.namespace.packer.repackAll();
   test.ok(sparsePacks >= 10);
   await collect(pool);

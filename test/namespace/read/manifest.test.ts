@@ -130,6 +130,7 @@ t.test('one that jumps about in a file of large extents soon asks no more', asyn
       if (!got.equals(expected)) test.fail(`at ${at}`);
     }
   };
+  await namespace.meter.catchUp();
   await jump(200);
   Object.assign(scans, { count: 0, rows: 0 });
   await jump(300);

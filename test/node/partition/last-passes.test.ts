@@ -70,7 +70,7 @@ t.test('a leader continues with the results of the last one', { skip: skip || lo
   await sleep(7000);
   t.same({ counts: counts(pool), used: usedBytes(pool), verifications: verifications() }, before);
   t.same(await pool.contents.current(), slow);
-  t.equal(pool.namespace.metadataStore.partialDrops, 0, 'the search for sparse packs is put off');
+  t.ok(pool.namespace.meter.survey.isComplete, 'the extents are not scanned again');
 
   await pool.services?.stop();
   const aged = JSON.stringify(await recorded(pool), (key, value: unknown) => (key.endsWith('At') ? Number(value) - 90_000 : value));
@@ -79,7 +79,6 @@ t.test('a leader continues with the results of the last one', { skip: skip || lo
   pool = await partition.lead('a');
   await until('the blobs are counted', () => counts(pool) > before.counts);
   t.equal(usedBytes(pool), (before.used ?? 0) + 7);
-  t.equal(pool.namespace.metadataStore.partialDrops, Infinity);
 
   await until('that is recorded', async () => ((await recorded(pool))?.intactAt ?? 0) > Date.now() / 1000 - 1000);
   partition.store(1).fault = () => 'ENOTCONN';

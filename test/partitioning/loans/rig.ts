@@ -1,9 +1,8 @@
 /** Connects in-memory pools as the partitions of a cluster, so that they can lend each other blobs. */
 import { must } from '../../../src/base/assert.js';
-import { encodeExtent } from '../../../src/index/schema/extent-row.js';
-import { extentKey, extentRange } from '../../../src/index/schema/tables.js';
+import { extentRange } from '../../../src/index/schema/tables.js';
 import type { LoanCall, LoanPeers } from '../../../src/namespace/api/loans.js';
-import { extentOfRow } from '../../../src/namespace/content/content.js';
+import { extentOfRow, putExtent } from '../../../src/namespace/content/content.js';
 import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
 import { collect, contentOf, ROOT, writeFile, type Pool } from '../../namespace/fixture.js';
 
@@ -70,12 +69,10 @@ export async function shareFile(pools: readonly Partition[], from: number, to: n
       const row = must(await change.inode(ino), 'the new file exists');
       for (const old of file.extents) {
         const extent = old.kind === 'blob' ? { ...old, blob: must(borrowed.local.get(old.blob), 'a local id') } : old;
-        change.put(extentKey(ino, row.generation, extent.offset), encodeExtent(extent));
-        if (extent.kind === 'blob') change.addReferences(extent.blob, 1);
+        putExtent(change, row, extent);
       }
       change.putInode({ ...row, size: file.row.size, allocatedBytes: file.row.allocatedBytes });
       change.count(0, file.row.allocatedBytes);
-      change.touch(ino);
     });
   } finally {
     await borrowed.close();

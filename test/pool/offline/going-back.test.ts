@@ -146,7 +146,7 @@ t.test('a write that needs the space of kept blobs gets it after a new backup, a
   const daily = await backUp(pool);
   for (const ino of [first, second]) {
     await convert(pool, ino);
-    await until('the old blob is freed', async () => !(await namespace.space.reclaimer()));
+    await until('the old blob is freed', async () => !(await namespace.space.reclaimer()) && !(await namespace.space.keptReclaimer()));
     t.equal(await blobCount(pool), 2);
   }
   t.match(await backupsOf(rig), { length: 2, 0: daily }, 'the second new backup has replaced the first');
@@ -157,6 +157,7 @@ t.test('a write that needs the space of kept blobs gets it after a new backup, a
   await namespace.classes.set(first, 'STANDARD');
   await runJob(pool, 'convert');
   await namespace.space.reclaimer();
+  await namespace.space.keptReclaimer();
   t.ok(await namespace.kept.any());
   t.match(pool.namespace.tasks.failing(), [{ service: /index backup/, error: { code: 'ENOSPC' } }]);
   await rig.close(pool);

@@ -1,5 +1,6 @@
 /** The mutations that remove a defence of deduplication, and the harmless changes that make the pool depend on that defence. */
 import { chunkHashKey } from '../../../src/index/schema/dedup-rows.js';
+import { deleteExtentRow } from '../../../src/namespace/content/extent-rows.js';
 import { KeptBlobs } from '../../../src/namespace/content/kept-blobs.js';
 import { Chunker } from '../../../src/rewriting/dedup/chunker.js';
 import { Matcher } from '../../../src/rewriting/dedup/matcher.js';
@@ -78,7 +79,7 @@ export const dedupMutations = {
   'keep a duplicate for the index backup': replacing(
     KeptBlobs.prototype,
     'leave',
-    () => async (change, blob) => change.addReferences(blob, -1),
+    () => async (change, content, extent) => deleteExtentRow(change, content, extent),
   ),
   'share only an unchanged extent': together(movesChangedExtents, slowMoves),
   'share only an original that still exists': together(movesToAnyBlob, slowMoves),

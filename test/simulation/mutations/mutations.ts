@@ -2,6 +2,7 @@
  * Deliberate faults that the simulation must detect. Each leaves out one rule, or puts a misbehaving wrapper between two layers. The rules
  * inside the quorum log are removed by test/quorum/mutants.ts.
  */
+import { deleteExtentRow } from '../../../src/namespace/content/extent-rows.js';
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
@@ -248,7 +249,7 @@ export const mutations = {
   },
   'keep moved data for the index backup': {
     namespace: (namespace) => {
-      namespace.kept.leave = async (change, blob) => change.addReferences(blob, -1);
+      namespace.kept.leave = async (change, content, extent) => deleteExtentRow(change, content, extent);
       return namespace;
     },
   },

@@ -11,6 +11,7 @@ import { clusterProblems } from '../../../monitoring/api/cluster-text.js';
 import type { FrontEndReport } from '../../../monitoring/api/front-end-report.js';
 import { RELEASED_JOB_FIELDS } from '../../../monitoring/api/json.js';
 import type { S3Report } from '../../../monitoring/api/server-report.js';
+import { spaceUseText } from '../../../monitoring/api/space-text.js';
 import { type StatusReport, jobOf, type JobReport } from '../../../monitoring/api/status-report.js';
 import type { ClusterStatus } from '../../../monitoring/api/whole-cluster.js';
 import { STALL_MS } from '../../../process/loop-delay.js';
@@ -133,6 +134,7 @@ function print(output: Output, report: StatusReport): void {
   if (log !== null)
     output.fields({
       space: `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
+      usage: report.space && spaceUseText(report.space),
       compression: compressionText(report),
       dedup: dedupText(report),
       ...snapshotFields(report),
