@@ -4,7 +4,7 @@ import { OperatingError } from '../base/errors.js';
 import { DAY_MS, MiB, GiB } from '../base/limits.js';
 import { integer } from '../base/data/schemas.js';
 import { COMPRESSION_LEVEL_MAX, formatCompression, parseCompression } from '../base/values/compression.js';
-import { parseDuration } from '../base/values/duration.js';
+import { formatExactDuration, parseDuration } from '../base/values/duration.js';
 import { parseCount, plainText } from '../base/values/number.js';
 import { formatExactBytes, parseSize } from '../base/values/size.js';
 import * as storeLimits from '../disk/s3/limits.js';
@@ -20,6 +20,8 @@ const HOUR_MS = 3_600_000;
 const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
 const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
 const BACKUP_KEEP_MAX = 1000;
+const REBUILD_AFTER_MS_MIN = 1000;
+const REBUILD_AFTER_MS_MAX = 365 * DAY_MS;
 const UPLOAD_EXPIRY_DAYS_MAX = 3650;
 /** A longer interval would raise the alert `scrub-overdue`. */
 export const SCRUB_DAYS_MAX = 35;
@@ -43,6 +45,8 @@ export const settingsSchema = v.strictObject({
   scrubIntervalMs: v.optional(v.union([v.literal(0), v.pipe(integer(DAY_MS, SCRUB_DAYS_MAX * DAY_MS), v.multipleOf(DAY_MS))])),
   /** 0 means that multipart uploads expire only by lifecycle rules. */
   uploadExpiryDays: v.optional(integer(0, UPLOAD_EXPIRY_DAYS_MAX)),
+  /** 0 means that only a command starts the rebuild of a dead disk. */
+  rebuildAfterMs: v.optional(v.union([v.literal(0), integer(REBUILD_AFTER_MS_MIN, REBUILD_AFTER_MS_MAX)])),
 });
 
 export type StoredSettings = v.InferOutput<typeof settingsSchema>;
@@ -63,6 +67,7 @@ export const defaultSettings: Settings = {
   dedup: false,
   scrubIntervalMs: 0,
   uploadExpiryDays: 0,
+  rebuildAfterMs: HOUR_MS,
 };
 
 /** What a new pool starts with. These are no defaults, because an upgrade must not begin to delete anything in an existing pool. */
@@ -251,6 +256,20 @@ export const settingKeys: readonly SettingKey[] = [
       return checked(this, text, word === 'off' ? 0 : ms > 0 ? ms : undefined);
     },
     format: ({ scrubIntervalMs }) => (scrubIntervalMs === 0 ? 'off' : `${scrubIntervalMs / DAY_MS}d`),
+  },
+  {
+    key: 'rebuild-after',
+    field: 'rebuildAfterMs',
+    summary: 'how long a disk may be out of use before its shards and its vote are rebuilt on the others',
+    values: 'a time from 1s to 365d, such as 30min, 6h or 2d, or off',
+    live: true,
+    parse(text) {
+      if (['off', 'never', 'no', 'false'].includes(plainText(text).toLowerCase())) return { rebuildAfterMs: 0 };
+      // A time of 0 could mean "at once" or "never".
+      const ms = durationMs(text);
+      return checked(this, text, ms === 0 ? undefined : ms);
+    },
+    format: ({ rebuildAfterMs }) => (rebuildAfterMs === 0 ? 'off' : formatExactDuration(rebuildAfterMs)),
   },
   {
     key: 'upload-expiry',

@@ -65,3 +65,16 @@ export const DEDUP_OVERDUE_MS = 3_600_000;
 /** Each run and each count scans all extents, so the next one waits this many times as long as a scan takes, and at least this time. */
 export const DEDUP_PAUSE_FACTOR = 50;
 export const DEDUP_PAUSE_MS = 30_000;
+
+/** How often the daemon looks at the disks that are out of use. */
+export const OUTAGE_POLL_MS = 5000;
+/** How often it records how long they have been. That matters only on a machine whose date does not survive a restart. */
+export const OUTAGE_SAVE_MS = 300_000;
+/** An outage is forgotten once its disk has worked for this long. The outages of a disk that comes and goes add up until then. */
+export const OUTAGE_FORGET_MS = 600_000;
+/** After a start, a disk gets this long to appear, even if `rebuild-after` has passed while the pool was closed. */
+export const OUTAGE_GRACE_MS = 120_000;
+/** How often a rebuild that waits for room measures it again. Each measurement needs a count of all shards. */
+export const REBUILD_PLAN_MS = 30_000;
+/** A rebuild begins only if it leaves this share of the remaining disks to the users. */
+export const REBUILD_FREE_SHARE = 0.05;

@@ -12,7 +12,6 @@ import { cipherFor } from '../base/crypto/message-cipher.js';
 import { DecodeError } from '../base/data/bytes.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { makeBlobId, type DiskNumber } from '../base/data/ids.js';
-import type { Location } from '../base/data/location.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
 import type { Code } from '../base/values/code.js';
@@ -34,10 +33,11 @@ import type { NamespaceOptions } from '../filesystem/options.js';
 import type { PoolNamespace } from '../filesystem/pool-namespace.js';
 import { votersOf } from '../quorum/change-membership.js';
 import type { Journal, OpenedLog, QuorumLog, QuorumOptions, Voter } from '../quorum/api/quorum-log.js';
-import type { Storage, StoredBlob } from '../storage/api/storage.js';
+import type { Storage } from '../storage/api/storage.js';
 import { CheckJob } from './jobs/check-job.js';
 import { markCleanStop, takeCleanStop } from './clean-stop.js';
 import { layersOf, type Layers, type PoolEnvironment } from './environment.js';
+import { DeadDisks } from './jobs/dead-disks.js';
 import { DiskContents } from './jobs/disk-contents.js';
 import { JobRunner } from './jobs/jobs.js';
 import { LastPasses } from './jobs/last-passes.js';
@@ -54,6 +54,7 @@ import { effectiveSettings, LiveSettings, type Settings, type StoredSettings, ty
 import { closeAll, poolOf, type Closing, type Pool } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 import { PoolSecrets } from './secrets/pool-secrets.js';
+import { Wiring } from './wiring.js';
 
 /** The bytes that an empty journal reports as used. */
 const EMPTY_JOURNAL_BYTES = 64;
@@ -109,6 +110,7 @@ interface MembersDependencies {
   readonly index: IndexStore;
   readonly namespace: PoolNamespace;
   readonly offlineDisks: OfflineDisks;
+  readonly deadDisks: DeadDisks;
 }
 
 /** A voter's disk that is gone or hangs also goes offline for shards. For other errors, such as a full disk, a probe decides. */
@@ -193,6 +195,7 @@ class PoolOpener {
     const backups = new BackupJobs({ index, diskSet, clock, log, settings: inForce, kept: namespace.kept, cipher });
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
+    const deadDisks = await DeadDisks.open({ ...common, namespace, outages, contents, jobs });
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
     const check = new CheckJob({ ...common, namespace, metadata, backUp, quiet: readOnly });
@@ -203,7 +206,8 @@ class PoolOpener {
       sealing?.start(tasks);
       const { external } = quorum;
       external?.allowIncrements(() => features.require(['incremental-checkpoints']));
-      const services = new Services({ ...common, namespace, jobs, metadata, backups, external, strandedPossible: lastStop !== 'clean' });
+      const strandedPossible = lastStop !== 'clean';
+      const services = new Services({ ...common, namespace, jobs, metadata, backups, external, deadDisks, strandedPossible });
       wiring.services = services;
       this.#closing.push(() => services.stop());
       services.start();
@@ -213,13 +217,23 @@ class PoolOpener {
     // The jobs stop before the services and the namespace do.
     this.#closing.push(() => jobs.stop());
     await jobs.begin();
-    const members = unwritable ? undefined : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks }, sealing);
+    const members = unwritable
+      ? undefined
+      : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks, deadDisks }, sealing);
     const { services } = wiring;
+    if (members !== undefined && services !== undefined) this.#watchDisks({ namespace, deadDisks }, members, services);
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = poolOf({ ...parts, settingsStore, traffic, outages, keySlots, sealing }, this.#closing);
+    wiring.pool = poolOf({ ...parts, deadDisks, settingsStore, traffic, outages, keySlots, sealing }, this.#closing);
     return wiring.pool;
+  }
+
+  #watchDisks({ namespace, deadDisks }: Pick<Pool, 'namespace' | 'deadDisks'>, members: MembershipChanger, services: Services): void {
+    const { environment, log } = this.#options;
+    const tasks = namespace.tasks.group({ clock: environment.clock, log });
+    this.#closing.push(() => tasks.stop());
+    deadDisks.start(tasks, { moveVotes: () => members.wake(), coverIndexBackup: () => services.renewal.recount() });
   }
 
   async #openKeySlots(diskSet: DiskSet, leader: QuorumLog): Promise<PoolKeySlots | undefined> {
@@ -231,7 +245,7 @@ class PoolOpener {
   }
 
   async #openMembers(dependencies: MembersDependencies, sealing: Pool['sealing']): Promise<MembershipChanger> {
-    const { quorum, diskSet, index, namespace, offlineDisks } = dependencies;
+    const { quorum, diskSet, index, namespace, offlineDisks, deadDisks } = dependencies;
     const { environment, log, membershipChanged } = this.#options;
     const { clock, random, makeWitness } = environment;
     const members = new MembershipChanger({
@@ -241,6 +255,7 @@ class PoolOpener {
       random,
       log,
       makeWitness,
+      deadDisks,
       tasks: namespace.tasks.group({ clock, log }),
       classes: namespace.classes,
       index,
@@ -445,39 +460,5 @@ class PoolOpener {
       log('error', `the pool is read-only: ${damage}`);
       return { namespace: await this.#layers.createNamespace({ ...options, readOnly: true }), damage };
     }
-  }
-}
-
-/** Connects the log's callbacks to the layers above it, which are created after the log. */
-class Wiring {
-  storage: Storage | undefined;
-  namespace: PoolNamespace | undefined;
-  services: Services | undefined;
-  pool: Pool | undefined;
-  readonly #diskSet: DiskSet;
-
-  constructor(diskSet: DiskSet) {
-    this.#diskSet = diskSet;
-  }
-
-  /** Before there is a data plane nothing is unsynced: all disks were synced at the start. */
-  async sync(): Promise<boolean> {
-    return this.storage === undefined || this.storage.sync();
-  }
-
-  async moved(old: Location, now: StoredBlob): Promise<void> {
-    await must(this.namespace, 'data moves only after the namespace wrote it').metadataStore.locations.swap(old, now.location);
-  }
-
-  /**
-   * Notifies the log when disks go offline or return.
-   * @param known the disks with which the log was opened
-   */
-  follow(quorum: QuorumLog, known: readonly Voter[]): void {
-    this.#diskSet.onChange((number, disk) => {
-      quorum.setVoterDisk(number, disk);
-    });
-    // Catch up on the changes that happened while the log was opening.
-    for (const { number, disk } of known) if (this.#diskSet.disk(number) !== disk) quorum.setVoterDisk(number, this.#diskSet.disk(number));
   }
 }

@@ -13,6 +13,7 @@ import type { PoolNamespace } from '../filesystem/pool-namespace.js';
 import type { QuorumLog } from '../quorum/api/quorum-log.js';
 import type { Storage } from '../storage/api/storage.js';
 import type { CheckJob } from './jobs/check-job.js';
+import type { DeadDisks } from './jobs/dead-disks.js';
 import type { DiskContents } from './jobs/disk-contents.js';
 import type { JobRunner } from './jobs/jobs.js';
 import type { Services } from './jobs/services.js';
@@ -44,6 +45,7 @@ export interface Pool {
   readonly namespace: PoolNamespace;
   readonly jobs: JobRunner;
   readonly contents: DiskContents;
+  readonly deadDisks: DeadDisks;
   readonly check: CheckJob;
   /** Undefined while the pool is read-only. */
   readonly services: Services | undefined;

@@ -10,6 +10,7 @@ import { BLOB_BYTES_MAX, BLOB_SHARDS_MAX, COMMIT_INLINE_BYTES_MAX, FRAME_BYTES, 
 import type { Location } from '../base/data/location.js';
 import { Semaphore } from '../base/async/semaphore.js';
 import type { DigestRequest } from '../disk/device/stripe.js';
+import { takesWrites } from '../disk/disk-set.js';
 import { Damaged } from './operations/damaged.js';
 import { Freeing } from './operations/freeing.js';
 import { Inspector } from './operations/inspector.js';
@@ -318,12 +319,22 @@ class BlobStorage implements Storage {
     return this.#freeing.scan(filter);
   }
 
+  freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
+    return this.#run(() => this.#freeing.freeMissed(proceeds));
+  }
+
   freeRecord(record: FoundRecord): Promise<void> {
     return this.#run(() => this.#freeing.freeRecord(record));
   }
 
   capacity(fresh = false, storageClass = 0): Promise<PoolCapacity> {
     return this.#run(() => this.#pool.space.capacity(this.#pool.classes.get(storageClass), fresh));
+  }
+
+  roomBytes(): ReadonlyMap<DiskNumber, number> {
+    const { space } = this.#pool;
+    const roomy = space.withRoom(space.dataMembers().filter(takesWrites), 0, 1);
+    return new Map(roomy.map(({ disk, freeBytes }) => [disk, freeBytes]));
   }
 
   indexRoomBytes(): Promise<number> {

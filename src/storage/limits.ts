@@ -67,6 +67,8 @@ export const DAMAGED_RECORDS_MAX = 256;
 export const DAMAGED_BYTES_MAX = 64 * MiB;
 /** The number of discarded blobs that are remembered for a retry after a disk refused to free them. The next start finds any others. */
 export const DISCARDED_BLOBS_MAX = 1024;
+/** The records that are remembered until their disk returns and can free them: terabytes, in 48 MiB. The next start finds any others. */
+export const MISSED_FREES_MAX = 2 ** 21;
 /** The number of damaged shards that are remembered so as not to report them again. A repeated report does no harm. */
 export const DAMAGE_REPORTS_MAX = 16_384;
 /** Blobs whose moves after failed syncs are remembered. UNSYNCED_BYTES_MAX of the smallest coded blobs is a quarter of this. */

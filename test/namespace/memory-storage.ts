@@ -314,6 +314,14 @@ export class MemoryStorage implements Storage {
     // This storage loses no blobs.
   }
 
+  async freeMissed(): Promise<number> {
+    return 0;
+  }
+
+  roomBytes(): ReadonlyMap<number, number> {
+    return new Map();
+  }
+
   async indexRoomBytes(): Promise<number> {
     return this.indexRoom;
   }

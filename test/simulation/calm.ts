@@ -3,13 +3,14 @@
  * an operator would find it, by a restart (recovery reads every voter's log) and a scrub. After that, no fault excuses any damage.
  *
  * 1. Faults end, the operator's requests are answered, and jobs continue.
- * 2. Disks that do not return are replaced.
+ * 2. Disks that do not return are replaced. If `rebuild-after` is short and the code fits, the pool must first rebuild them by itself.
  * 3. After the restart and the scrub, everything must be intact, also on the media.
  * 4. Drained disks must be empty, and are removed.
  * 5. Deduplication must succeed, in a history that has duplicates.
  * 6. Heal counts the blobs, and check must find nothing.
  */
 import { must } from '../../src/base/assert.js';
+import type { Member } from '../../src/disk/identity/membership.js';
 import type { CheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { nextVoterStep } from '../../src/pool/members/voter-placement.js';
@@ -19,7 +20,7 @@ import { unconvertedExtent } from './clients/class-requests.js';
 import { distinctBytes } from './dedup-requests.js';
 import type { Faults } from './world/faults.js';
 import type { Operator } from './operator.js';
-import { badShards, heldAtRest, leftSegments, recordsOn, strandedRecords } from './oracle.js';
+import { badShards, heldAtRest, leftSegments, locationsIn, recordsOn, strandedRecords } from './oracle.js';
 import { has, type Rows } from './world/replicas.js';
 import { expect, type Rule } from './violation.js';
 import type { World } from './world/world.js';
@@ -55,6 +56,7 @@ export class Calm {
     await this.#until('progress', () => (this.#operator.busy ? 'the operator was not answered' : undefined));
     // What the operator asked for last may have been to pause.
     await this.#resume();
+    if (this.#world.shape.rebuildAfterMs !== undefined) await this.#awaitRebuilds();
     await this.#giveUpDead();
     if (this.#rotten().length > 0) await this.#scrubRotten();
     if (silent || strandedPossible) await this.#restart();
@@ -121,6 +123,27 @@ export class Calm {
   #underWay(): string | undefined {
     const job = this.#operator.underWay();
     return job === undefined ? undefined : `${job.kind} is ${job.state}, ${job.message ?? 'at work'}`;
+  }
+
+  /** Nobody types a command, and a dead disk must lose its shards and its vote (I19). */
+  async #awaitRebuilds(): Promise<void> {
+    const world = this.#world;
+    const isDead = ({ number, state }: Member): boolean => state === 'active' && this.#faults.dead.has(number);
+    const dead = (): Member[] => world.membership.members.filter(isDead);
+    const { metadataStore } = this.#pool.namespace;
+    // A blob with an earlier code may need more disks than any class has now.
+    if (dead().length === 0 || metadataStore.features.has('classes')) return;
+    const others = world.membership.members.filter((each) => each.role === 'data' && each.state === 'active' && !isDead(each));
+    const { k, m } = world.shape.code;
+    if (others.length < k + m || others.some(({ number }) => this.#faults.isSilent(number))) return;
+    await this.#until('heal', () => {
+      const locations = locationsIn(must(world.process?.working, 'an open pool').rows(), 'b');
+      const holder = dead().find(({ number }) => locations.some(({ shards }) => shards.some(({ disk }) => disk === number)));
+      const hasSpare = world.membership.members.some((each) => each.state === 'active' && !each.voter && !isDead(each));
+      const voter = dead().find((each) => each.voter && hasSpare);
+      return (holder && `dead disk ${holder.number} has shards`) ?? (voter && `dead disk ${voter.number} votes`);
+    });
+    world.count('a dead disk was rebuilt without a command');
   }
 
   /** Replaces disks that are permanently lost or whose superblock was silently damaged. */

@@ -176,7 +176,8 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
   const additions = [withVersions, withReplicas, withAccounts, withClasses, withEncoding, withBackups, withDedup, withDestinations];
-  return additions.reduce<History>((history, add) => add(history), { seed, shape, clients, steps: mixed, workers: seed % 2 === 0 });
+  const plain = { seed, shape, clients, steps: mixed, workers: seed % 2 === 0 };
+  return additions.reduce<History>((history, add) => add(history), seed % 7 === 5 ? withQuickRebuilds(plain) : plain);
 }
 
 /** The setting has started a run when the pool has been idle for this long. */
@@ -201,6 +202,12 @@ function withDedup(history: History): History {
     return [ask(request, request === 'on' ? AUTOMATIC_DEDUP_MS : random.below(random.below(2) === 0 ? 30 : 300)), each];
   });
   return { ...history, shape: { ...history.shape, duplicates: true }, steps };
+}
+
+/** Gives a history a spare disk, and a `rebuild-after` that ordinary faults outlast. */
+export function withQuickRebuilds(history: History): History {
+  const { shape } = history;
+  return { ...history, shape: { ...shape, disks: Math.max(shape.disks, shape.code.k + shape.code.m + 1), rebuildAfterMs: 1000 } };
 }
 
 /** In every fourth history, adds changes that go to targets. One comes just before each crash, and a few are followed by an hour. */

@@ -14,6 +14,7 @@ import type { StatusReport } from '../../monitoring/api/status-report.js';
 import { survivalSentence } from '../../monitoring/api/survival-text.js';
 import { SCRUB_OVERDUE_SECONDS } from '../../monitoring/events/limits.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
+import type { Obstacle } from '../../pool/members/rebuild-obstacles.js';
 import type { Point } from './report.js';
 import type { Threat } from './threats.js';
 
@@ -24,6 +25,9 @@ export interface Evidence {
   /** Newest first. */
   readonly scrubs: readonly JobRun[];
   readonly scrubIntervalSeconds: number;
+  readonly rebuildAfterSeconds: number;
+  /** What would keep each disk from being rebuilt on the others, by its number. Undefined if that is not known yet. */
+  readonly rebuildObstacles: ReadonlyMap<number, readonly Obstacle[]> | undefined;
   /** When the snapshots of the schedule were taken, oldest first. */
   readonly scheduled: readonly number[];
   readonly scheduleFailure: string | undefined;
@@ -86,6 +90,26 @@ function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
     );
   if (spare > 0) return covered(sentence);
   return open('none', `${sentence} It needs parity, and a device of its own for each disk.`, `status ${pool}`, 'disks');
+}
+
+function rebuild({ status: { pool, code, classes }, rebuildAfterSeconds, rebuildObstacles }: Evidence): Verdict | undefined {
+  // Without parity nothing can be rebuilt, which the point `redundancy` says.
+  if ((classes ?? [{ code }]).every((each) => each.code.endsWith('+0'))) return undefined;
+  const risk = 'so the pool stays short of redundancy until you replace it';
+  if (rebuildObstacles === undefined) return open('unknown', 'It is not known yet whether a dead disk could be rebuilt.', `doctor ${pool}`);
+  const blocked = [...rebuildObstacles].flatMap(([disk, obstacles]) => obstacles.map((obstacle) => ({ disk, ...obstacle })));
+  const [first] = blocked;
+  if (first !== undefined) {
+    const cause = [...new Set(blocked.map(({ name, lacks }) => `${name} ${lacks}`))].join();
+    const which = [...rebuildObstacles.values()].every(({ length }) => length > 0) ? 'A dead disk' : `If disk ${first.disk} died, it`;
+    const message = `${which} could not be rebuilt on the others, ${risk}: ${first.text}. Dismiss this if you keep a spare disk at hand.`;
+    return open(cause, message, `disk add ${pool} DIR`, 'disks');
+  }
+  if (rebuildAfterSeconds === 0)
+    return open('off', `A dead disk is not rebuilt automatically, ${risk}.`, `settings ${pool} rebuild-after=1h`);
+  return covered(
+    `The other disks have the room to rebuild any one disk, and begin when it has been dead for ${spanText(rebuildAfterSeconds)}.`,
+  );
 }
 
 function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
@@ -245,6 +269,7 @@ export function examine(evidence: Evidence): Finding[] {
   type Row = readonly [Threat, id: string, Verdict | undefined];
   const rows: Row[] = [
     ['disk', 'redundancy', redundancy(evidence)],
+    ['disk', 'rebuild', rebuild(evidence)],
     ['disk', 'smart', hardware(evidence)],
     ['disk', 'scrub', scrub(evidence)],
     ['deletion', 'snapshots', snapshots(evidence)],

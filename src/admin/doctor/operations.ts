@@ -50,6 +50,8 @@ async function findings(host: Host): Promise<Finding[]> {
     now: clock.now().seconds,
     scrubs: pool.jobs.history('scrub'),
     scrubIntervalSeconds: pool.settings.scrubIntervalMs / 1000,
+    rebuildAfterSeconds: pool.settings.rebuildAfterMs / 1000,
+    rebuildObstacles: await pool.deadDisks.outlook(),
     scheduled: pool.namespace.snapshots.all().flatMap(({ scheduled, created }) => (scheduled ? created.seconds : [])),
     scheduleFailure: scheduler.task.failure?.message,
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),

@@ -48,6 +48,12 @@ function lastUnitMissing(text: string, previous: number): undefined {
     throw ambiguous(text, 'its last number has no unit', `${plain}${next.names[0] ?? ''}`, `${plain}s`);
 }
 
+/** Formats whole milliseconds in the largest unit, up to days, that keeps them exact. `parseDuration` reads the result. */
+export function formatExactDuration(ms: number): string {
+  const unit = UNITS.find((each) => each.ms <= DAY_MS && ms % each.ms === 0);
+  return `${ms / (unit?.ms ?? 1)}${unit?.names[0] ?? 'ms'}`;
+}
+
 /** Formats a short duration with three significant digits, in the most readable unit. */
 export function formatMicroseconds(us: number): string {
   if (us < 1000) return `${us} µs`;

@@ -6,6 +6,8 @@
  *                                                            ├──all healthy──▶ done
  *                                                            └──nothing more can be done now──▶ unfinished, with the reason
  *
+ * It also rebuilds the shards on disks that count as dead. The table does not list those, because they are good again if the disk returns.
+ *
  * The job needs no cursor, because an interrupted heal finds the remaining work in the table. It skips a blob without reading it if no disk
  * can take a shard, or if fewer than k shards are on online disks. The daemon's job runner runs it.
  */
@@ -27,12 +29,20 @@ import {
   damagedRowsText,
   DiskView,
   endangeredRows,
+  surveyBlobs,
   type BlobCount,
   type Disks,
   type EndangeredRow,
 } from '../survey/survey.js';
 
+/** The shards that lie on dead disks, and may be rebuilt now. */
+export interface DeadShards {
+  readonly hasShards: boolean;
+  shardsOf(location: Location): readonly number[];
+}
+
 export interface HealOptions extends RebuilderOptions {
+  readonly deadDisks?: DeadShards | undefined;
   readonly disks: Disks;
   readonly usage: Usage;
   readonly log: Log;
@@ -206,13 +216,24 @@ export class Heal implements JobKind {
    * @param only restricts them to those with this many spare shards
    */
   async *#tasks(only: number | undefined, checkpoint: () => Promise<void>): AsyncGenerator<Task, void, undefined> {
-    const { namespace, clock } = this.#options;
-    for await (const rows of endangeredRows(namespace.metadataStore.index, clock))
+    for await (const rows of this.#candidates(checkpoint))
       for (const row of rows) {
         await checkpoint();
         const task = row === undefined ? undefined : await this.#task(row);
         if (task !== undefined && (only === undefined || task.spare === only)) yield task;
       }
+  }
+
+  /** Yields the endangered blobs, and those with shards on dead disks, a page at a time. */
+  async *#candidates(checkpoint: () => Promise<void>): AsyncGenerator<readonly (EndangeredRow | undefined)[], void, undefined> {
+    const { namespace, clock, deadDisks } = this.#options;
+    const { index } = namespace.metadataStore;
+    if (deadDisks?.hasShards !== true) return yield* endangeredRows(index, clock);
+    for await (const { blobs } of surveyBlobs(index, clock)) {
+      await checkpoint();
+      const wanting = blobs.filter(({ location, bad }) => bad.length > 0 || deadDisks.shardsOf(location).length > 0);
+      yield wanting.map(({ location, bad }) => ({ blob: location.blob, bad }));
+    }
   }
 
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
@@ -221,7 +242,8 @@ export class Heal implements JobKind {
     // It is unknown which shards of an inconsistent blob are right, so none is rewritten.
     if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);
-    const shards = [...new Set([...bad, ...view.missing(location)])].sort((a, b) => a - b);
+    const dead = this.#options.deadDisks?.shardsOf(location) ?? [];
+    const shards = [...new Set([...bad, ...view.missing(location), ...dead])].sort((a, b) => a - b);
     if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) return undefined;
     const spare = view.good(location, shards) - location.k;
     // A shard may have been recorded as bad after a transient read error, so the rebuild is still worth a try.

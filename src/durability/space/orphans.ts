@@ -1,7 +1,8 @@
 /**
  * The search for stranded records (I10): records that a crash left on the disks and that no row names, such as blobs written just before
  * the crash or blobs whose log entries were lost. It scans the records of earlier epochs, disk by disk, and frees those whose blob has no
- * row or whose place the row does not name. It never sees the current epoch, so it cannot free a blob that is being written.
+ * row or whose place the row does not name. It never sees the current epoch, so it cannot free a blob that is being written. Of
+ * that epoch it frees only the records that the storage layer was told to free while their disk was away.
  *
  * A disk that was offline during a recovery may return with shards that moved there after the restored index was written. The search then
  * updates the row to name the record, as ../recover/relocate.ts does.
@@ -29,7 +30,7 @@ export interface StrandedReport {
 }
 
 export interface StrandedOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
-  readonly storage: Pick<Storage, 'scan' | 'current' | 'inspect' | 'freeRecord'>;
+  readonly storage: Pick<Storage, 'scan' | 'current' | 'inspect' | 'freeRecord' | 'freeMissed'>;
   readonly namespace: Pick<PoolNamespace, 'moved'>;
   readonly diskSet: Pick<DiskSet, 'disk'>;
   /** By default, all segments are searched. */
@@ -93,9 +94,12 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
   let freedBytes = 0;
   // Entries replayed from the journal may not be durable yet, and only a durable index can prove that a record is stranded.
   await index.durable();
-  for await (const record of storage.scan(options.filter)) {
+  const proceeds = async (): Promise<boolean> => {
     while (options.givesWay?.() === true && !stopped()) await clock.sleep(PACE_SLEEP_MS);
-    if (stopped()) break;
+    return !stopped();
+  };
+  for await (const record of storage.scan(options.filter)) {
+    if (!(await proceeds())) break;
     if (++records % COLLECT_BLOBS_MAX === 0) await clock.yield();
     if ((await isKnown(index, storage, record)) || (await isFollowed(options, record))) continue;
     // The row may have changed to name this record while its shard was being read.
@@ -104,6 +108,7 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
     strandedRecords++;
     freedBytes += record.bytes;
   }
+  freedBytes += await storage.freeMissed(proceeds);
   if (strandedRecords > 0) log('info', 'freed records that the index does not refer to', { records, strandedRecords, freedBytes });
   return { records, strandedRecords, freedBytes };
 }

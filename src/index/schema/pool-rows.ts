@@ -89,6 +89,9 @@ export const lastPassesKey = (): Buffer => settingKey('.last-passes');
 /** This marker names the group of disks that `ostraka index place` has chosen for the voters, as JSON. */
 export const indexGroupKey = (): Buffer => settingKey('.index-group');
 
+/** This marker holds how long each disk has been out of use, as JSON (pool/members/outage-times.ts). */
+export const outageTimesKey = (): Buffer => settingKey('.outage-times');
+
 /** This marker holds the last day that the pool has believed, as JSON (clock-watch.ts). */
 export const clockKey = (): Buffer => settingKey('.clock');
 

@@ -16,6 +16,7 @@ import { classReportSchema, survivalSchema, awaitingReportSchema, survivalDetail
 import { compressionReportSchema } from './compression-report.js';
 import { frontEndReportSchema } from './front-end-report.js';
 import { quotasStatusSchema } from './quota-report.js';
+import { rebuildReportSchema } from './rebuild-report.js';
 import { s3ReportSchema, consoleReportSchema, uploadsSummarySchema } from './server-report.js';
 
 /**
@@ -118,6 +119,7 @@ export const diskReportSchema = v.object({
   present: about('Whether the disk can be read now.', flag),
   reason: about('Why it is offline.', v.nullable(text)),
   taken_offline: about('The operator took it offline with `disk offline`.', v.optional(flag)),
+  rebuild: about('Present for a data disk of an open pool that has gone out of use unplanned.', v.optional(rebuildReportSchema)),
   voter: about('Whether the disk is a voter.', flag),
   size_bytes: about("The size of the disk's file system. The used and free bytes also refer to the whole file system.", count),
   used_bytes: count,

@@ -25,6 +25,12 @@ export type Conditions = Map<string, Condition | 'unknown'>;
 
 /** A disk passes from one of these to another, so they are forms of one trouble. */
 const UNUSABLE: readonly ProblemCode[] = ['disk-offline', 'disk-failed', 'disk-unresponsive', 'disk-read-only'];
+/** The stages of the automatic rebuild are further forms of it. */
+const REBUILD_KINDS = new Map<string | undefined, string>([
+  ['rebuilding', 'disk-rebuilding'],
+  ['blocked', 'disk-not-rebuilt'],
+  ['rebuilt', 'disk-rebuilt'],
+]);
 const SHORTAGES: readonly ProblemCode[] = ['disk-full', 'no-inodes'];
 const PASSING: readonly ProblemCode[] = ['voter', 'service'];
 /** These quote an error, which may name a file. */
@@ -33,7 +39,7 @@ const QUOTING: readonly ProblemCode[] = ['service', 'scrub-damage', 'sync-failed
 const isUnavailable = ({ state }: DiskReport): boolean => state === 'offline' || state === 'failed';
 
 export function hasOutage({ disks }: StatusReport): boolean {
-  return disks.some((disk) => disk.role === 'data' && isUnavailable(disk));
+  return disks.some((disk) => disk.role === 'data' && isUnavailable(disk) && disk.rebuild?.state !== 'rebuilt');
 }
 
 /** Removes names from an error message of an encrypted pool, as its log does (I13). */
@@ -68,7 +74,7 @@ export function smartWarnings(disk: DiskReport): string[] {
   return [...smartConditions(disk).values()].flatMap((each) => (each === 'unknown' ? [] : each.message));
 }
 
-function addDisk(found: Conditions, { problems }: StatusReport, disk: DiskReport): void {
+function addDisk(found: Conditions, { problems }: StatusReport, state: EventState, disk: DiskReport): void {
   const own = problems.filter((problem) => isAboutDisk(problem, disk));
   const condition = ({ code, message }: HealthProblem, more: readonly string[] = []): Condition => ({
     kind: code,
@@ -80,8 +86,11 @@ function addDisk(found: Conditions, { problems }: StatusReport, disk: DiskReport
   });
   const unusable = own.find(({ code }) => UNUSABLE.includes(code));
   const tallies = problems.filter(({ code }) => code === 'disks-missing').map(({ message }) => message);
-  if (unusable !== undefined) found.set(`disk:${disk.id}`, condition(unusable, isUnavailable(disk) ? tallies : []));
-  else if (!disk.present) found.set(`disk:${disk.id}`, 'unknown');
+  const key = `disk:${disk.id}`;
+  // The loss of the disk is always the first event.
+  const stage = key in state.troubles ? REBUILD_KINDS.get(disk.rebuild?.state) : undefined;
+  if (unusable !== undefined) found.set(key, { ...condition(unusable, isUnavailable(disk) ? tallies : []), kind: stage ?? unusable.code });
+  else if (!disk.present) found.set(key, 'unknown');
   for (const code of SHORTAGES) {
     const shortage = own.find((problem) => problem.code === code);
     if (shortage !== undefined) found.set(`${code}:${disk.id}`, condition(shortage));
@@ -189,7 +198,7 @@ export function isScrubbing({ jobs }: StatusReport): boolean {
 /** @param now seconds since 1970 */
 export function conditionsOf(status: StatusReport, state: EventState, now: number): Conditions {
   const found: Conditions = new Map();
-  for (const disk of status.disks) addDisk(found, status, disk);
+  for (const disk of status.disks) addDisk(found, status, state, disk);
   for (const [key, condition] of status.disks.flatMap((disk) => [...smartConditions(disk, state.troubles)])) found.set(key, condition);
   addPool(found, status);
   addSpace(found, status, state);

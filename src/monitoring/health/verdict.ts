@@ -15,7 +15,7 @@ import type { FileSystemState } from './probe.js';
 export interface DiskFacts {
   readonly report: Pick<
     DiskReport,
-    'number' | 'path' | 'role' | 'state' | 'reason' | 'taken_offline' | 'free_bytes' | 'free_inodes' | 'reserve_bytes'
+    'number' | 'path' | 'role' | 'state' | 'reason' | 'taken_offline' | 'rebuild' | 'free_bytes' | 'free_inodes' | 'reserve_bytes'
   >;
   readonly readOnly: boolean;
   /** Why the probe of a disk that is online has no result. The disk's free space is then unknown. */
@@ -24,6 +24,8 @@ export interface DiskFacts {
   readonly harmfulSetting?: { readonly message: string; readonly hint?: string | undefined } | undefined;
   /** The disk was drained and waits for its removal. The pool needs no shard from it. */
   readonly emptied: boolean;
+  /** What becomes of the shards of a disk that is out of use, as a sentence. */
+  readonly outlook?: string;
 }
 
 /** The facts that are known only while the pool is open. */
@@ -126,9 +128,9 @@ export function isAboutDisk({ message }: HealthProblem, disk: DiskReport): boole
 
 const named = ({ report }: DiskFacts): string => diskName(report);
 const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
-const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
+export const isMissing = (disk: DiskFacts): boolean => disk.report.role === 'data' && isUnavailable(disk);
 /** Returns true for an unavailable disk that may hold shards. */
-export const isLost = (disk: DiskFacts): boolean => holdsData(disk) && isUnavailable(disk);
+export const isLost = (disk: DiskFacts): boolean => isMissing(disk) && !disk.emptied && disk.report.rebuild?.state !== 'rebuilt';
 const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
 
 function* writeProblems({ open, deadMount, detachedFrom, destroyed, classes }: HealthFacts): Generator<HealthProblem> {
@@ -162,7 +164,7 @@ function* classProblems({ disks }: HealthFacts, classes: readonly ClassFacts[] |
   }
 }
 
-function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
+function* codeProblems({ disks, weakest, open, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
   const unavailable = disks.filter(isLost);
   const offline = unavailable.length;
   // Borrowed blobs may have a weaker code.
@@ -170,7 +172,10 @@ function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generat
   // Reconnecting does not bring back a disk that was taken offline or declared failed.
   const planned = unavailable.some(({ report }) => report.taken_offline === true || report.state === 'failed');
   const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${parity}`;
-  if (offline > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
+  // Only the index knows whether the shards of some of them were rebuilt on the others.
+  const mayBeRebuilt = open === undefined && disks.filter(({ report }) => report.role === 'data').length - offline + parity >= k + m;
+  const proviso = mayBeRebuilt ? ', unless their shards were rebuilt in time' : '';
+  if (offline > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return${proviso}`);
   // The problem of each disk gives its remedy.
   else if (planned) yield problem('disks-missing', 'degraded', tally);
   else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);
@@ -187,12 +192,14 @@ function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
   for (const disk of disks) {
     const { state, reason } = disk.report;
     if (disk.emptied) continue;
+    const told = (fact: string): string => (disk.outlook === undefined ? fact : `${fact.replace(/\.$/, '')}. ${disk.outlook}`);
     if (state === 'failed') yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. ${outlook}`);
-    else if (state === 'offline') yield problem('disk-offline', 'degraded', `${named(disk)} is offline: ${reason ?? 'it cannot be found'}`);
+    else if (state === 'offline')
+      yield problem('disk-offline', 'degraded', told(`${named(disk)} is offline: ${reason ?? 'it cannot be found'}`));
     else if (disk.unanswered !== undefined)
       yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);
     else if (disk.readOnly)
-      yield problem('disk-read-only', 'degraded', `${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`);
+      yield problem('disk-read-only', 'degraded', told(`${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`));
     else if (disk.harmfulSetting !== undefined)
       yield problem('store-unsuitable', 'degraded', `${named(disk)}: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`);
   }

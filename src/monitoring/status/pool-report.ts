@@ -40,10 +40,11 @@ import {
 import { targetNotes } from '../api/targets-text.js';
 import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
-import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost } from '../health/verdict.js';
+import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost, isMissing } from '../health/verdict.js';
 import { reportClasses } from './class-status.js';
 import { type Evidence, SYSTEM_DISK } from './pool-survival.js';
 import { reportQuotas } from './quota-usage.js';
+import { withRebuild } from './rebuild-status.js';
 import { unverifiedLoansEpoch } from '../../index/schema/pool-rows.js';
 import { restoreNotes } from './restore-notes.js';
 import { withUnusableSpace } from './unusable-space.js';
@@ -90,7 +91,10 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
-  const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied)).map((each) => withOutage(each, pool.outages));
+  const examined = probed
+    .map((each) => examine(each, endangered > 0, counted, emptied))
+    .map((each) => withOutage(each, pool.outages))
+    .map((each) => withRebuild(each, pool, counted, systemClock));
   const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged });
@@ -261,10 +265,10 @@ async function placesOf(pool: Pool, disks: readonly ExaminedDisk[]): Promise<Pic
   for (const { report, fileSystem } of disks) if (fileSystem !== undefined) known.set(report.number, fileSystem);
   const placed = disks.map((disk) => ({ ...disk, number: disk.report.number, fileSystem: known.get(disk.report.number) }));
   const system = { number: SYSTEM_DISK, directory: '', zone: undefined, fileSystem: await pool.sealing?.shares.machine?.fileSystem?.() };
-  // A store that this partition has drained may still hold the blobs that it has borrowed.
+  // A store that this partition has emptied may still hold the blobs that it has borrowed.
   const borrows = pool.namespace.metadataStore.features.has('loans');
   return {
-    lost: placed.filter((disk) => isLost({ ...disk, emptied: disk.emptied && !borrows })).map(({ number }) => number),
+    lost: placed.filter((disk) => (borrows ? isMissing(disk) : isLost(disk))).map(({ number }) => number),
     shared: await sharingDevices([...placed, system]),
   };
 }

@@ -6,7 +6,7 @@ import type { CodeContent } from '../../durability/survey/code-tally.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
 import type { CountedContents } from '../../pool/jobs/disk-contents.js';
 import { describeNeed, disksOfClass } from '../../pool/members/class-disks.js';
-import { copiesOn, FailureDomains, indexSpread, type Spread, zoneLimitOf } from '../../pool/members/survival.js';
+import { copiesOn, FailureDomains, indexSpread, newBlobsOn, type Spread } from '../../pool/members/survival.js';
 import { mayVote } from '../../pool/members/voter-placement.js';
 import type { Pool } from '../../pool/pool.js';
 import type { Survival, SurvivalDetails } from '../api/class-report.js';
@@ -118,7 +118,7 @@ export class PoolSurvival {
     const isHolder = ({ role, state }: Member): boolean => role === 'data' && state !== 'active' && this.evidence.counted === undefined;
     const anywhere = copiesOn(members.filter(({ role }) => role === 'data')).disks;
     return [
-      { ...copiesOn([...targets, ...members.filter(isHolder)]), spare: row.m, zoneShards: zoneLimitOf(targets, row.k, row.m) },
+      { ...newBlobsOn(targets, row), disks: copiesOn([...targets, ...members.filter(isHolder)]).disks },
       ...codes.map((code) => ({ ...code, disks: code.isBorrowed ? anywhere : code.disks, spare: code.m - lacking(code) })),
     ];
   }
@@ -144,7 +144,8 @@ export class PoolSurvival {
     return Math.min(
       domains.survived([healthy], missing),
       domains.survived([copiesOn(current)]),
-      this.#secrets(domains, this.evidence.lost),
+      // A disk whose shards were rebuilt is still missing with its share of the key.
+      this.#secrets(domains, [...this.evidence.lost, ...this.pool.deadDisks.absent]),
     );
   }
 

@@ -85,6 +85,11 @@ export class IndexBackupRenewal {
     return this.#lock.enqueue(async () => ((await this.#cover()) ? undefined : this.failure));
   }
 
+  /** Has the copies of the newest backup counted again, because a disk has died. */
+  recount(): void {
+    this.#counted = undefined;
+  }
+
   async #cover(): Promise<boolean> {
     return !(await this.#options.backups.lacksCopies()) || this.#attempt(true);
   }

@@ -14,7 +14,7 @@ import type { Membership } from '../../disk/identity/membership.js';
 import { Collector } from '../../durability/space/collector.js';
 import { Drain } from '../../durability/repair/drain.js';
 import { Compactor } from '../../durability/space/compaction.js';
-import { Heal, type HealResult } from '../../durability/repair/heal.js';
+import { Heal, type DeadShards, type HealResult } from '../../durability/repair/heal.js';
 import { FullScrub } from '../../durability/metadata/full-scrub.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import { Convert } from '../../durability/repair/convert.js';
@@ -67,6 +67,7 @@ export interface ServicesOptions
   readonly namespace: PoolNamespace;
   readonly jobs: JobRunner;
   readonly metadata: MetadataAudit;
+  readonly deadDisks?: DeadShards | undefined;
   /** Only a partition of a cluster has it. */
   readonly passes?: LastPasses | undefined;
   readonly settings: DedupStarterOptions['settings'];

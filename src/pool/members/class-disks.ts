@@ -6,6 +6,7 @@ import { formatCode } from '../../base/values/code.js';
 import type { Member } from '../../disk/identity/membership.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
 import { checkCode } from '../../config/code.js';
+import { spareOfNewBlobs } from './survival.js';
 
 /** What a class needs of the disks. */
 export type ClassNeed = Pick<ClassRow, 'name' | 'k' | 'm' | 'group'>;
@@ -33,6 +34,38 @@ export function usesDisk(grouping: Pick<Grouping, 'groupOf'>, { group }: ClassNe
 /** Returns the disks that take the new blobs of a class, online or not. */
 export function disksOfClass(grouping: Pick<Grouping, 'groupOf'>, need: ClassNeed, members: readonly Member[]): Member[] {
   return members.filter(({ role, state, number }) => role === 'data' && state === 'active' && usesDisk(grouping, need, number));
+}
+
+/** What remains of a class without some of its disks. */
+export interface ClassRemainder {
+  readonly need: ClassNeed;
+  /** The disks that still take its new blobs. */
+  readonly left: readonly Member[];
+  /** See `spareOfNewBlobs`. */
+  readonly spare: number;
+}
+
+/** Returns what remains of each class that uses a disk, if only the disks that `isLeft` accepts take shards. */
+export function remaindersWithout(
+  grouping: Grouping,
+  members: readonly Member[],
+  disk: DiskNumber,
+  isLeft: (other: DiskNumber) => boolean,
+): ClassRemainder[] {
+  const using = grouping.all().filter((need) => usesDisk(grouping, need, disk));
+  return using.map((need) => {
+    const targets = disksOfClass(grouping, need, members);
+    const left = targets.filter(({ number }) => number !== disk && isLeft(number));
+    return { need, left, spare: spareOfNewBlobs(targets, need, left) };
+  });
+}
+
+/** Says that too few disks are left for `shards` shards of a class, as the end of a sentence. */
+export function shortageText(grouping: Grouping, { need, left }: ClassRemainder, shards: number): string {
+  const needs = `${describeNeed(grouping, need)} needs ${plural(shards, 'disk')}`;
+  return left.length < shards
+    ? `${needs}, and ${left.length} would be left`
+    : `${needs}, and those that would be left are in too few zones`;
 }
 
 /** Names a class in a message. A pool that has no others does not have to know the name STANDARD. */

@@ -30,11 +30,12 @@ import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
 import { disksOfClass, refuseShortage, usesDisk } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
-import { nextVoterStep, type Chooses } from './voter-placement.js';
+import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
 
 export interface MembershipChangerOptions extends Pick<ServiceParts, 'diskSet' | 'tasks' | 'clock' | 'log' | 'index'> {
   readonly quorum: QuorumLog;
   readonly random: Random;
+  readonly deadDisks: DeadMembers;
   readonly classes: Pick<PoolClasses, 'defined' | 'setGroup' | 'define' | 'recordStandard'>;
   /** Returns whether any blob has a shard on this disk. */
   readonly namesDisk: (disk: DiskNumber) => Promise<boolean>;
@@ -77,8 +78,13 @@ export class MembershipChanger {
     });
     options.diskSet.onChange(() => {
       // A returning disk may be able to take a vote, or may unblock a pending change.
-      this.#task.wake(0);
+      this.wake();
     });
+  }
+
+  /** Asks for another look at the voters. */
+  wake(): void {
+    this.#task.wake(0);
   }
 
   get membership(): Membership {
@@ -218,7 +224,8 @@ export class MembershipChanger {
       const { role, state } = this.member(number);
       if (role === 'data' && state === 'draining') this.#refuseNeeded(number);
       if (role === 'data' && state === 'active') {
-        if (!force)
+        const mayGo = force || (this.#options.deadDisks.has(number) && !(await this.#options.namesDisk(number)));
+        if (!mayGo)
           throw new OperatingError('EBUSY', `disk ${number} is in use: its data must be moved to the other disks first`, {
             hint: 'Drain it with "ostraka disk drain"; if it is dead, replace it with "ostraka disk replace", or use --force.',
           });
@@ -348,7 +355,7 @@ export class MembershipChanger {
     const chooses = this.#chooser(await indexGroup(this.#options.index));
     // Each step brings it nearer to 2m + 1 good voters.
     for (let step = 0; step < 2 * POOL_DISKS_MAX && !this.#task.stopped; step++) {
-      const next = nextVoterStep(this.membership, (number) => this.#canVote(number), chooses);
+      const next = nextStepAround(this.#options.deadDisks, this.membership, (number) => this.#canVote(number), chooses);
       if (next === undefined) break;
       if ('witness' in next) {
         if (!(await this.#addWitness())) break;
@@ -374,7 +381,7 @@ export class MembershipChanger {
     if (directory === undefined) return false;
     const id = newUuid(this.#options.random);
     const witness: Member = { number: lastNumber + 1, id, role: 'witness', state: 'active', voter: false, zone: undefined, directory };
-    this.#options.log('info', `creating a witness at ${directory}, because the disks are too few voters or an even number of them`);
+    this.#options.log('info', `creating a witness at ${directory}, because too few disks can vote, or an even number of them`);
     await this.#change([...members, witness]);
     return true;
   }

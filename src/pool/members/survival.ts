@@ -3,6 +3,7 @@
  * the evidence allows, so a pool may survive more than it says, and never less.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
+import type { Code } from '../../base/values/code.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
 import { votersOf } from '../../quorum/change-membership.js';
@@ -81,8 +82,25 @@ export function indexSpread(membership: Membership): Spread {
   return { ...copiesOn(stores, copies), zoneShards: zoneLimitOf(stores, copies, 0) };
 }
 
+/** Returns where the new blobs of a code lie, if `targets` take them. */
+export function newBlobsOn(targets: readonly Zoned[], { k, m }: Code): Spread {
+  return { ...copiesOn(targets), spare: m, zoneShards: zoneLimitOf(targets, k, m) };
+}
+
+/**
+ * Returns how many losses a new blob survives if only the disks in `left` can take its shards. It is m if the code fits on them, and
+ * negative if they cannot store a blob.
+ */
+export function spareOfNewBlobs(targets: readonly Zoned[], code: Code, left: readonly Zoned[]): number {
+  const places = new FailureDomains(targets).shardsOn(
+    left.map(({ number }) => number),
+    newBlobsOn(targets, code),
+  );
+  return Math.min(code.m, places - code.k);
+}
+
 /** Returns how many shards of a new blob the placement may put into one zone. */
-export function zoneLimitOf(members: readonly Zoned[], k: number, m: number): number {
+function zoneLimitOf(members: readonly Zoned[], k: number, m: number): number {
   return zoneLimit(
     members.map(({ number, zone }) => ({ disk: number, zone })),
     k,

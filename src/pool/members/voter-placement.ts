@@ -55,6 +55,35 @@ export function nextVoterStep(membership: Membership, isIn: (number: DiskNumber)
   return even && good.length < wanted && witnesses < m ? { witness: true } : undefined;
 }
 
+/** The members that have been out of use for too long. */
+export interface DeadMembers {
+  has(number: DiskNumber): boolean;
+  /** Whether the other disks can take the member's shards. */
+  isDispensable(number: DiskNumber): boolean;
+}
+
+/**
+ * Like `nextVoterStep`, and moves the votes of dead members as those of draining ones. Such a vote is never dropped without a replacement,
+ * because its disk may return and restore a majority.
+ */
+export function nextStepAround(
+  dead: DeadMembers,
+  membership: Membership,
+  isIn: (number: DiskNumber) => boolean,
+  chooses?: Chooses,
+): VoterStep | undefined {
+  const { m } = membership;
+  const isDead = ({ state, number }: Member): boolean => state === 'active' && dead.has(number);
+  const members = membership.members.map((member): Member => (isDead(member) ? { ...member, state: 'draining' } : member));
+  const step = nextVoterStep({ ...membership, members }, isIn, chooses);
+  if (step !== undefined) return step;
+  // No member can take the vote. A witness is worth having only if the data also survives the next loss.
+  const voters = membership.members.filter(({ voter }) => voter);
+  const wantsWitness = voters.some((voter) => voter.role === 'data' && isDead(voter) && dead.isDispensable(voter.number));
+  const witnesses = members.filter(({ role }) => role === 'witness').length;
+  return wantsWitness && voters.length === 2 * m + 1 && witnesses < m ? { witness: true } : undefined;
+}
+
 /** Rates a set of voters. One too many in a zone is worse than any number outside the chosen disks, and there a witness is the best. */
 function costOf(voters: readonly Member[], m: number, chooses: Chooses | undefined): number {
   const crowded = voters.filter(

@@ -303,6 +303,14 @@ export interface Storage {
    */
   scan(filter?: SegmentFilter): AsyncIterable<FoundRecord>;
   /**
+   * Frees the records of this epoch that `free` had to leave on an offline or read-only disk, if that disk takes writes again. `scan` finds
+   * those of earlier epochs.
+   * @param proceeds is awaited before each record, and ends the work if it resolves with false
+   * @returns the bytes of the records
+   * @throws OperatingError as `free`
+   */
+  freeMissed(proceeds: () => Promise<boolean>): Promise<number>;
+  /**
    * Frees one unreferenced record.
    * @throws OperatingError if the disk fails to read or free the record and is still online
    */
@@ -311,6 +319,8 @@ export interface Storage {
    * Returns the pool's capacity. The disks' figures may be a second old, adjusted for later stores and frees; `fresh` queries them again.
    */
   capacity(fresh?: boolean, storageClass?: number): Promise<PoolCapacity>;
+  /** Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`. */
+  roomBytes(): ReadonlyMap<DiskNumber, number>;
   /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
   indexRoomBytes(): Promise<number>;
   close(): Promise<void>;

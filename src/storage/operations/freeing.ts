@@ -16,6 +16,7 @@ import { isFull, type Pool } from '../disks/pool.js';
 import { recordBytesOf, type RecordHeader } from '../format/record.js';
 import { recordAt, SegmentWalk } from '../segments/scanner.js';
 import { SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
+import { MissedFrees } from './missed-frees.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
 import type { Segment } from '../segments/segment.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
@@ -47,6 +48,7 @@ export class Freeing {
   readonly #checking = new Set<string>();
   /** The locations that `discard` has not been able to free yet. */
   readonly #discarded = new Set<Location>();
+  readonly #missed = new MissedFrees();
   /**
    * For segments that no scan has seen: those with a freed record, the sizes of large ones, and the bytes that the index references. All
    * three are bounded by the number of files.
@@ -97,6 +99,28 @@ export class Freeing {
       }
   }
 
+  /** See `Storage.freeMissed`. */
+  async freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
+    let freedBytes = 0;
+    for (const disk of this.#missed.disks) {
+      if (this.#pool.failed(disk)) this.#missed.forget(disk);
+      while (this.#takesWrites(disk) && (await proceeds())) {
+        const record = this.#missed.take(disk);
+        if (record === undefined) break;
+        await this.#freeAt(disk, record.segment, record.offset, record.bytes).catch((error: unknown) => {
+          this.#missed.add(disk, record);
+          throw error;
+        });
+        freedBytes += record.bytes;
+      }
+    }
+    return freedBytes;
+  }
+
+  #takesWrites(disk: DiskNumber): boolean {
+    return this.#pool.options.diskSet.disk(disk) !== undefined && !this.#pool.isReadOnly(disk);
+  }
+
   /** See `Storage.leavesRecords`. */
   get leavesRecords(): boolean {
     // Any write to a store may arrive once more after its record has been freed.
@@ -108,10 +132,14 @@ export class Freeing {
     const diskSegments = this.#pool.segmentsOn(disk);
     const own = diskSegments.own.get(segment);
     own?.forget(offset);
-    // On an offline or read-only disk the record remains until a scan finds it.
+    // On an offline or read-only disk the record remains until `freeMissed` or a scan finds it.
+    const leave = (): void => {
+      this.#pool.noteUnfreed(segment);
+      if (own && !this.#takesWrites(disk) && !this.#pool.failed(disk)) this.#missed.add(disk, { segment, offset, bytes });
+    };
     if (this.#pool.isReadOnly(disk)) {
       this.#pool.leavesRecords = true;
-      return this.#pool.noteUnfreed(segment);
+      return leave();
     }
     const key = `${disk}/${segment}`;
     const scan = this.#sealed.get(key)?.scan;
@@ -121,7 +149,7 @@ export class Freeing {
     const free = async (file: DiskFile): Promise<void> => {
       returned = await freeRecordSpace(file, this.#identity(diskSegments, segment), offset, bytes);
     };
-    if (!(await this.#withFile(diskSegments, segment, 'write', free))) return this.#pool.noteUnfreed(segment);
+    if (!(await this.#withFile(diskSegments, segment, 'write', free))) return leave();
     if (returned) this.#pool.space.take(disk, -bytes);
     const sealed = this.#sealed.get(key);
     if (own) {

@@ -82,6 +82,7 @@ for (const during of byTier(['start'], ['start', 'recovery']))
     const overtaken = {
       scan: () => storage.scan(),
       current: (where) => storage.current(where),
+      freeMissed: () => Promise.resolve(0),
       freeRecord: (record) => storage.freeRecord(record),
       inspect: async (...args) => {
         await freeStranded(search);

@@ -1,6 +1,7 @@
 /** Describes a simulated pool. */
 import { KiB } from '../../../src/base/limits.js';
 import type { Code } from '../../../src/base/values/code.js';
+import type { StoredSettings } from '../../../src/config/settings.js';
 
 /** The shard size of the largest blobs in the simulation. */
 export const SHARD_BYTES_MAX = 32 * KiB;
@@ -19,4 +20,10 @@ export interface Shape {
   readonly encoded?: boolean;
   /** The clients write much content that repeats. */
   readonly duplicates?: boolean;
+  /** The setting `rebuild-after`. */
+  readonly rebuildAfterMs?: number;
+}
+
+export function settingsOf({ durability, rebuildAfterMs }: Shape): StoredSettings {
+  return rebuildAfterMs === undefined ? { durability } : { durability, rebuildAfterMs };
 }

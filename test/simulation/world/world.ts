@@ -36,7 +36,7 @@ import { Watch } from '../watch.js';
 import { Duplicates, observeDedup } from './duplicates.js';
 import { firstSlots, keysOf, makeCompressible, observeBlobs } from './encoding.js';
 import { PoolProcess } from './pool-process.js';
-import { SHARD_BYTES_MAX, type Shape } from './shape.js';
+import { settingsOf, SHARD_BYTES_MAX, type Shape } from './shape.js';
 import type { ProcessClock } from './virtual-time.js';
 import { VirtualTime } from './virtual-time.js';
 
@@ -132,7 +132,7 @@ export class World {
       poolId: this.membership.poolId,
       code: formatCode(code),
       members: members.map(({ number, id, role, directory }) => ({ number, id, role, directory })),
-      settings: { durability: shape.durability, ...(this.keys && { compressionLevel: 1 + (seed % 3) }) },
+      settings: { ...settingsOf(shape), ...(this.keys && { compressionLevel: 1 + (seed % 3) }) },
       lastMountpoint: null,
     };
     this.#follow(this.membership);

@@ -1,0 +1,270 @@
+/**
+ * Has the shards and the vote of a dead disk rebuilt on the others, without a command (I19). A disk is dead once it has taken no writes for
+ * `rebuild-after`, unless the operator has taken it offline.
+ *
+ *   in use ──goes away──▶ waiting ──rebuild-after──▶ rebuilding ──no shard is left on it──▶ rebuilt
+ *                                        └──▶ blocked ◀──┘ too few disks, or too little room
+ *   any state ──the disk returns──▶ in use
+ *
+ * The disk stays an active member, and no shard on it is recorded as bad. Heal moves the shards that `shardsOf` names, and the membership
+ * changer moves the vote. So a crash leaves nothing to undo, and a disk that returns is used at once with the shards that it still has.
+ */
+import type { DiskNumber } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
+import { takesWrites } from '../../disk/disk-set.js';
+import type { Membership } from '../../disk/identity/membership.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { DeadShards, HealResult } from '../../durability/repair/heal.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
+import { OUTAGE_POLL_MS, REBUILD_PLAN_MS } from '../limits.js';
+import { remaindersWithout } from '../members/class-disks.js';
+import { OutageTimes } from '../members/outage-times.js';
+import type { PlannedOutages } from '../members/planned-outages.js';
+import { rebuildObstacles, type DiskUse, type Obstacle, type RebuildScene } from '../members/rebuild-obstacles.js';
+import type { CountedContents, DiskContents } from './disk-contents.js';
+import type { JobRunner } from './jobs.js';
+
+export interface DeadDisksOptions extends Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
+  readonly namespace: Pick<PoolNamespace, 'classes' | 'space' | 'gate'>;
+  readonly outages: Pick<PlannedOutages, 'has'> | undefined;
+  readonly contents: Pick<DiskContents, 'current' | 'isOutdated'>;
+  readonly jobs: Pick<JobRunner, 'start' | 'isActive' | 'status' | 'history'>;
+  readonly settings: () => { readonly rebuildAfterMs: number };
+}
+
+/** What else must follow the death of a disk. */
+export interface DeathDuties {
+  readonly moveVotes: () => void;
+  /** Replaces the copies of the newest index backup that are missing. */
+  readonly coverIndexBackup: () => void;
+}
+
+export interface Rebuild {
+  readonly state: 'off' | 'waiting' | 'rebuilding' | 'blocked' | 'rebuilt';
+  /** While it waits: the time until the disk counts as dead. */
+  readonly leftMs?: number;
+  /** Why the shards cannot be rebuilt, as the end of a sentence. */
+  readonly reason?: string | undefined;
+}
+
+/** What was decided about a dead disk. */
+interface Plan {
+  readonly obstacles: readonly Obstacle[];
+  /** The disk has shards, and heal may rebuild some. */
+  readonly hasWork: boolean;
+}
+
+export class DeadDisks implements DeadShards {
+  readonly #options: DeadDisksOptions;
+  readonly #times: OutageTimes;
+  #task: Task | undefined;
+  #plans: ReadonlyMap<DiskNumber, Plan> = new Map();
+  #planAtMs = -Infinity;
+  /** The dead disks for which the duties were last called. */
+  #handled = '';
+  /** What the plans were made for. */
+  #planned: { readonly membership: Membership; readonly lastHeal: unknown } | undefined;
+  /** The work for which heal was last started. */
+  #started = '';
+
+  private constructor(options: DeadDisksOptions) {
+    this.#options = options;
+    this.#times = new OutageTimes({ ...options, limitMs: () => options.settings().rebuildAfterMs });
+  }
+
+  static async open(options: DeadDisksOptions): Promise<DeadDisks> {
+    const disks = new DeadDisks(options);
+    await disks.#times.load(disks.#look().away);
+    disks.#update();
+    options.diskSet.onChange(() => {
+      disks.#update();
+      disks.#planAtMs = -Infinity;
+    });
+    return disks;
+  }
+
+  /** Only a writable pool calls it. */
+  start(tasks: Supervisor, duties: DeathDuties): void {
+    const step = (): Promise<void> => this.#round(duties);
+    this.#task = tasks.add({ name: 'dead-disks', what: 'the rebuild of dead disks', effect: 'writes', everyMs: OUTAGE_POLL_MS, step });
+    this.#task.start(0);
+  }
+
+  has(disk: DiskNumber): boolean {
+    return this.#times.isDead(disk) && !this.#isPlanned(disk);
+  }
+
+  /** Whether the other disks could hold the codes of all classes on this one. */
+  isDispensable(disk: DiskNumber): boolean {
+    return rebuildObstacles(this.#scene, disk).length === 0;
+  }
+
+  /** The disks that have counted as dead, and cannot be read. */
+  get absent(): DiskNumber[] {
+    const offline = this.#options.diskSet.members().filter(({ disk }) => disk === undefined);
+    return offline.map(({ member }) => member.number).filter((number) => this.#times.wasDead(number));
+  }
+
+  get hasShards(): boolean {
+    return [...this.#plans].some(([disk, { hasWork }]) => hasWork && this.has(disk));
+  }
+
+  /** Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need. */
+  shardsOf({ shards, storageClass }: Location): number[] {
+    const { namespace, storage, diskSet } = this.#options;
+    const { defined } = namespace.classes;
+    const { name } = defined.get(storageClass);
+    const mayRebuild = (disk: DiskNumber): boolean => {
+      const plan = this.#plans.get(disk);
+      if (plan === undefined || !this.has(disk) || plan.obstacles.some((each) => each.name === name)) return false;
+      const roomBytes = storage.roomBytes();
+      const remainders = remaindersWithout(defined, diskSet.membership.members, disk, (other) => (roomBytes.get(other) ?? 0) > 0);
+      return remainders.every(({ need, spare }) => need.name !== name || spare >= need.m);
+    };
+    return shards.flatMap(({ disk }, shard) => (mayRebuild(disk) ? [shard] : []));
+  }
+
+  /** Returns what would keep each active data disk from being rebuilt if it died now, or undefined if the shards are not counted yet. */
+  async outlook(): Promise<Map<DiskNumber, Obstacle[]> | undefined> {
+    const counted = await this.#options.contents.current();
+    if (counted === undefined) return undefined;
+    const use = await this.#measure(counted);
+    const disks = this.#options.diskSet.membership.members.filter(({ role, state }) => role === 'data' && state === 'active');
+    return new Map(disks.map(({ number }) => [number, rebuildObstacles(this.#scene, number, use)]));
+  }
+
+  /** Describes the rebuild of a data disk. Returns undefined if the disk is in use, or if the operator has taken charge of it. */
+  rebuildOf(disk: DiskNumber, counted: CountedContents | undefined): Rebuild | undefined {
+    const { away } = this.#update();
+    if (!away.has(disk)) return undefined;
+    const [shortage] = rebuildObstacles(this.#scene, disk);
+    const isEmpty = counted !== undefined && !mayHoldShards(counted, disk);
+    if (this.#times.wasDead(disk) && isEmpty && shortage === undefined) return { state: 'rebuilt' };
+    const leftMs = this.#times.leftMs(disk);
+    if (leftMs === Infinity) return { state: 'off' };
+    const isHeld = this.#task === undefined || this.#options.namespace.gate.refusal('writes') !== undefined;
+    const reason = shortage?.text ?? (isHeld ? 'the pool is read-only' : undefined);
+    if (leftMs > 0) return { state: 'waiting', leftMs, reason };
+    const hindrance = reason ?? this.#hindrance(disk);
+    return hindrance === undefined ? { state: 'rebuilding' } : { state: 'blocked', reason: hindrance };
+  }
+
+  #hindrance(disk: DiskNumber): string | undefined {
+    const { jobs } = this.#options;
+    const plan = this.#plans.get(disk);
+    if (plan === undefined) return undefined;
+    const [obstacle] = plan.obstacles;
+    if (obstacle !== undefined) return obstacle.text;
+    const { state, message } = jobs.status('heal');
+    if (state === 'paused') return 'heal is paused';
+    // Another heal follows, or the next plan finds out whether one can.
+    if (jobs.isActive('heal') || this.#isPlanOld || this.#work !== this.#started) return undefined;
+    if (state === 'cancelled') return 'heal was cancelled, and starts again within ten minutes';
+    return state === 'failed' ? `heal has not finished: ${message ?? 'see "ostraka heal --status"'}` : undefined;
+  }
+
+  get #scene(): RebuildScene {
+    const { diskSet, namespace } = this.#options;
+    const writable = diskSet.members().filter(takesWrites);
+    const isWritable = (disk: DiskNumber): boolean => writable.some(({ member }) => member.number === disk);
+    return { grouping: namespace.classes.defined, members: diskSet.membership.members, isWritable };
+  }
+
+  #isPlanned(disk: DiskNumber): boolean {
+    const { diskSet, outages } = this.#options;
+    return diskSet.membership.members.some(({ number, id }) => number === disk && outages?.has(id) === true);
+  }
+
+  /** The drain empties a draining disk, and heal a failed one. */
+  #look(): Record<'watched' | 'away', Set<DiskNumber>> {
+    const watched = this.#options.diskSet.members().filter(({ member }) => member.state === 'active' && !this.#isPlanned(member.number));
+    const away = watched.filter((each) => !takesWrites(each));
+    return { watched: new Set(watched.map(({ member }) => member.number)), away: new Set(away.map(({ member }) => member.number)) };
+  }
+
+  #update(): Record<'watched' | 'away', Set<DiskNumber>> {
+    const found = this.#look();
+    this.#times.update(found.watched, found.away);
+    return found;
+  }
+
+  async #round(duties: DeathDuties): Promise<void> {
+    const dead = [...this.#update().away].filter((disk) => this.has(disk));
+    if (dead.join() !== this.#handled) {
+      duties.moveVotes();
+      duties.coverIndexBackup();
+      this.#handled = dead.join();
+      this.#planAtMs = -Infinity;
+    }
+    if (this.#isPlanOld || this.#options.clock.monotonicMs() >= this.#planAtMs) await this.#plan(dead);
+    await this.#startHeal();
+    await this.#times.save();
+  }
+
+  get #isPlanOld(): boolean {
+    const { diskSet, jobs } = this.#options;
+    return this.#planned?.membership !== diskSet.membership || this.#planned.lastHeal !== jobs.history('heal')[0];
+  }
+
+  async #plan(dead: readonly DiskNumber[]): Promise<void> {
+    const { diskSet, jobs, contents, clock } = this.#options;
+    const planned = { membership: diskSet.membership, lastHeal: jobs.history('heal')[0] };
+    const disks = dead.filter((disk) => planned.membership.members.some(({ number, role }) => number === disk && role === 'data'));
+    // During a heal, the count lags behind the free space, and the moved shards would take room twice.
+    if (jobs.isActive('heal') && disks.length > 0 && disks.every((disk) => this.#plans.get(disk)?.hasWork)) return;
+    const plans = new Map<DiskNumber, Plan>();
+    if (disks.length > 0) {
+      const counted = await contents.current();
+      if (counted === undefined || contents.isOutdated) return;
+      const use = await this.#measure(counted);
+      for (const disk of disks) plans.set(disk, this.#planFor(disk, counted, use));
+    }
+    this.#plans = plans;
+    this.#planned = planned;
+    this.#planAtMs = clock.monotonicMs() + REBUILD_PLAN_MS;
+    const lacksRoom = [...plans.values()].some(({ obstacles }) => obstacles.some(({ lacks }) => lacks === 'room'));
+    // The space of deleted data may be enough. The next plan finds out.
+    if (lacksRoom) await this.#options.namespace.space.reclaim();
+  }
+
+  #planFor(disk: DiskNumber, counted: CountedContents, use: DiskUse): Plan {
+    const { defined } = this.#options.namespace.classes;
+    const holdsShards = counted.codes.filter(({ disks, isBorrowed }) => disks.has(disk) && !isBorrowed);
+    const obstacles = rebuildObstacles(this.#scene, disk, holdsShards.length > 0 ? use : undefined);
+    const hasWork = holdsShards.some(({ storageClass }) => obstacles.every(({ name }) => name !== defined.get(storageClass).name));
+    return { obstacles, hasWork };
+  }
+
+  async #measure({ disks }: CountedContents): Promise<DiskUse> {
+    const { storage } = this.#options;
+    await storage.capacity();
+    return { contents: disks, roomBytes: storage.roomBytes() };
+  }
+
+  /** Names the work for heal. It differs after a run that has made progress, because another run may make more. */
+  get #work(): string {
+    const plans = [...this.#plans].filter(([, { hasWork }]) => hasWork);
+    if (plans.length === 0) return '';
+    const useful = this.#options.jobs.history('heal').find(({ result }) => ((result as HealResult | null)?.healedBlobs ?? 0) > 0);
+    return JSON.stringify([plans.map(([disk, { obstacles }]) => [disk, obstacles.length]), useful?.finishedAt]);
+  }
+
+  /** The background services repeat a heal that has left work every ten minutes, and whenever a disk returns. */
+  async #startHeal(): Promise<void> {
+    const { jobs, log } = this.#options;
+    const work = this.#work;
+    if (work === this.#started || this.#isPlanOld || jobs.isActive('heal')) return;
+    if (work !== '') {
+      log('warn', 'the shards of dead disks are being rebuilt on the others', { disks: [...this.#plans.keys()] });
+      await jobs.start('heal');
+    }
+    this.#started = work;
+  }
+}
+
+/** The codes include the blobs that were placed after the count. Another partition rebuilds the blobs that it has lent. */
+function mayHoldShards({ disks, codes, damagedRows }: CountedContents, disk: DiskNumber): boolean {
+  return damagedRows > 0 || disks.has(disk) || codes.some((code) => !code.isBorrowed && code.disks.has(disk));
+}

@@ -1,0 +1,273 @@
+/** Disks die and return, and nobody types a repair (I19). */
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { DAY_SECONDS, KiB, MiB } from '../../src/base/limits.js';
+import { backupCopies } from '../../src/durability/recover/index-backup-order.js';
+import type { Rebuild } from '../../src/pool/jobs/dead-disks.js';
+import type { Pool } from '../../src/pool/pool.js';
+import type { ControlRequest } from '../../src/admin/operations.js';
+import { ask } from '../admin/ask.js';
+import { readFile, writeFile } from '../pool/pool-rig.js';
+import { byTier } from '../support/tier.js';
+import { run } from './driver.js';
+import { historyOf, withQuickRebuilds, type Step } from './history.js';
+import { badShards, locationsIn, recordsOn, strandedRecords } from './oracle.js';
+import type { Rows } from './world/replicas.js';
+import type { Shape } from './world/shape.js';
+import { World } from './world/world.js';
+
+const MINUTE_MS = 60_000;
+
+class Scene {
+  readonly files = new Map<string, Buffer>();
+
+  private constructor(readonly world: World) {}
+
+  static async create(shape: Partial<Shape> = {}, files = 12): Promise<Scene> {
+    const world = new World({ disks: 5, code: { k: 2, m: 1 }, durability: 'interval', rebuildAfterMs: MINUTE_MS, ...shape }, 2);
+    await world.create();
+    await world.start();
+    const scene = new Scene(world);
+    for (let file = 0; file < files; file++) await scene.write();
+    return scene;
+  }
+
+  get pool(): Pool {
+    return must(this.world.process?.pool, 'the pool is open');
+  }
+
+  get rows(): Rows {
+    return must(this.world.process?.working, 'the pool is open').rows();
+  }
+
+  get voters(): number[] {
+    return this.world.membership.members.filter(({ voter }) => voter).map(({ number }) => number);
+  }
+
+  within<T>(work: Promise<T>): Promise<T> {
+    return this.world.within(work, 10 * MINUTE_MS, 'a call');
+  }
+
+  ask(request: ControlRequest): Promise<unknown> {
+    return this.within(ask(this.pool, request, { clock: this.world.clockOf(this.pool), checkNewDisk: async () => [] }));
+  }
+
+  async write(bytes = 256 * KiB): Promise<string> {
+    const name = `file-${this.world.time.count}`;
+    const content = Buffer.from(this.world.random.bytes(bytes));
+    await this.within(writeFile(this.pool, name, content));
+    await this.within(this.pool.namespace.syncAll());
+    this.files.set(name, content);
+    return name;
+  }
+
+  pass(minutes: number): Promise<void> {
+    return this.world.time.pass(minutes * MINUTE_MS);
+  }
+
+  pull(disk: number): void {
+    this.world.machine.vanish(this.world.medium(disk));
+  }
+
+  plug(disk: number): void {
+    this.world.machine.comeBack(this.world.medium(disk));
+  }
+
+  shardsOn(number: number): number {
+    return locationsIn(this.rows, 'b').filter(({ shards }) => shards.some(({ disk }) => disk === number)).length;
+  }
+
+  async rebuildOf(disk: number): Promise<Rebuild | undefined> {
+    return this.pool.deadDisks.rebuildOf(disk, await this.within(this.pool.contents.current()));
+  }
+
+  /** Reads all files after a power cut, so that no cache has them. */
+  async unreadable(): Promise<string[]> {
+    this.world.crash(true);
+    await this.world.start();
+    const names: string[] = [];
+    for (const [name, content] of this.files) if (!content.equals(await this.within(readFile(this.pool, name)))) names.push(name);
+    return names;
+  }
+}
+
+for (const encoded of [false, true])
+  await t.test(`three disks of a${encoded ? 'n encrypted' : ''} 2+1 pool die one after the other`, async (t) => {
+    const scene = await Scene.create({ encoded });
+    await scene.within(scene.pool.jobs.start('snapshot'));
+    await scene.pass(0.2);
+    for (const disk of [1, 5]) {
+      scene.pull(disk);
+      await scene.pass(0.5);
+      t.match(await scene.rebuildOf(disk), { state: 'waiting', reason: undefined });
+      t.ok(scene.shardsOn(disk) > 0);
+      await scene.pass(2);
+      t.same(await scene.rebuildOf(disk), { state: 'rebuilt' });
+      t.same(badShards(scene.world, scene.rows), []);
+      t.equal(scene.voters.length, 3);
+      t.notOk(scene.voters.includes(disk));
+    }
+    const online = scene.pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
+    const copies = await scene.within(backupCopies(online, scene.world.clockOf(scene.pool).now().seconds, undefined));
+    t.ok(encoded || copies.filter(({ name }) => name === copies[0]?.name).length === 2, 'the newest index backup has its copies again');
+    scene.pull(2);
+    await scene.pass(2);
+    t.same(await scene.rebuildOf(2), { state: 'blocked', reason: 'code 2+1 needs 3 disks, and 2 would be left' });
+    t.same(await scene.unreadable(), []);
+    t.same(await scene.rebuildOf(1), { state: 'blocked', reason: 'code 2+1 needs 3 disks, and 2 would be left' }, 'new data lacks a shard');
+  });
+
+await t.test('a disk that returns is emptied of its old shards, and used again', async (t) => {
+  const scene = await Scene.create();
+  scene.pull(2);
+  await scene.pass(2);
+  t.equal(scene.shardsOn(2), 0);
+  scene.plug(2);
+  t.ok(recordsOn(scene.world, 2).length > 0);
+  await scene.pass(2);
+  t.same(strandedRecords(scene.world, scene.rows), []);
+  t.equal(await scene.rebuildOf(2), undefined);
+  await scene.write();
+  await scene.write();
+  t.ok(scene.shardsOn(2) > 0);
+  t.same(await scene.unreadable(), []);
+});
+
+await t.test('the time counts across restarts, and a change of the date does not', async (t) => {
+  const scene = await Scene.create({ rebuildAfterMs: 20 * MINUTE_MS });
+  const { world } = scene;
+  scene.pull(4);
+  await scene.pass(1);
+  world.time.shiftSeconds += DAY_SECONDS;
+  await scene.pass(11);
+  t.match(await scene.rebuildOf(4), { state: 'waiting' });
+  world.crash(true);
+  world.time.shiftSeconds -= 30 * DAY_SECONDS;
+  await world.start();
+  await scene.pass(7);
+  t.ok(scene.shardsOn(4) > 0);
+  await scene.pass(4);
+  t.equal(scene.shardsOn(4), 0);
+});
+
+await t.test('a week without power counts only for a disk that was dead before, and gives it time to appear', async (t) => {
+  const scene = await Scene.create({ disks: 6, code: { k: 2, m: 2 }, rebuildAfterMs: 60 * MINUTE_MS });
+  const { world } = scene;
+  scene.pull(4);
+  await scene.pass(0.5);
+  await world.stop();
+  scene.pull(5);
+  world.time.shiftSeconds += 7 * DAY_SECONDS;
+  await world.start();
+  await scene.pass(1);
+  t.match(await scene.rebuildOf(4), { state: 'waiting' });
+  await scene.pass(2);
+  t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
+  t.match(await scene.rebuildOf(5), { state: 'waiting' });
+  t.ok(scene.shardsOn(5) > 0);
+});
+
+await t.test('the outages of a disk that comes and goes add up, until it has worked for a while', async (t) => {
+  const scene = await Scene.create({ rebuildAfterMs: 3 * MINUTE_MS });
+  const shards = scene.shardsOn(4);
+  for (const [onlineMinutes, left] of [
+    [13, shards],
+    [2, shards],
+    [0, 0],
+  ] as const) {
+    scene.pull(4);
+    await scene.pass(2);
+    t.equal(scene.shardsOn(4), left);
+    scene.plug(4);
+    await scene.pass(onlineMinutes);
+  }
+});
+
+await t.test('the setting switches the rebuild off and on', async (t) => {
+  const scene = await Scene.create({ rebuildAfterMs: 0 });
+  scene.pull(1);
+  await scene.pass(3);
+  t.same(await scene.rebuildOf(1), { state: 'off' });
+  t.ok(scene.shardsOn(1) > 0 && scene.voters.includes(1));
+  await scene.within(scene.pool.changeSettings({ rebuildAfterMs: MINUTE_MS }));
+  await scene.pass(0.5);
+  t.equal(scene.shardsOn(1), 0);
+  await scene.ask({ verb: 'disk-remove', disk: '1', force: false });
+  t.notOk(scene.world.membership.members.some(({ number }) => number === 1));
+});
+
+await t.test('a rebuild that would fill the pool waits until there is room', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 0);
+  while ((await scene.within(scene.pool.storage.capacity(true))).usableFreeBytes > 6 * MiB) await scene.write(MiB);
+  const shards = scene.shardsOn(4);
+  t.match((await scene.within(scene.pool.deadDisks.outlook()))?.get(4), [{ lacks: 'room' }]);
+  scene.pull(4);
+  await scene.pass(2);
+  t.match(await scene.rebuildOf(4), { state: 'blocked', reason: /^the other disks lack about .* of room for code 2\+1$/ });
+  t.equal(scene.shardsOn(4), shards);
+  await scene.write();
+  for (const name of [...scene.files.keys()].slice(0, 10)) {
+    await scene.within(Promise.resolve(scene.pool.namespace.unlink(1, name)));
+    scene.files.delete(name);
+  }
+  await scene.pass(2);
+  t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
+  t.same(await scene.unreadable(), []);
+});
+
+await t.test('a witness takes the vote if no disk can, and a dead witness passes its vote on', async (t) => {
+  const scene = await Scene.create({ disks: 3, code: { k: 1, m: 1 } });
+  scene.pull(3);
+  await scene.pass(2);
+  t.same(scene.voters, [1, 2, 4]);
+  scene.plug(3);
+  await scene.pass(2);
+  scene.pull(4);
+  await scene.pass(2);
+  t.same(scene.voters, [1, 2, 3]);
+});
+
+await t.test('a class that fits is rebuilt within its group, although another does not fit', async (t) => {
+  const scene = await Scene.create({}, 0);
+  await scene.ask({ verb: 'class-group', group: 'g', disks: ['1', '2', '3'] });
+  await scene.ask({ verb: 'class-define', name: 'STANDARD', code: '1+1', disks: 'g' });
+  await scene.ask({ verb: 'class-define', name: 'WIDE', code: '4+1' });
+  for (let file = 0; file < 4; file++) await scene.write();
+  scene.pull(3);
+  await scene.pass(2);
+  t.same(
+    [3, 4, 5].map((disk) => scene.shardsOn(disk)),
+    [0, 0, 0],
+  );
+  t.match(await scene.rebuildOf(3), { state: 'blocked', reason: /WIDE.* needs 5 disks/ });
+});
+
+await t.test('crashes and power cuts during a rebuild lose nothing, and it goes on', async (t) => {
+  const scene = await Scene.create({}, 40);
+  const { world } = scene;
+  scene.pull(1);
+  let cuts = 0;
+  while (scene.shardsOn(1) > 0) {
+    const before = scene.shardsOn(1);
+    t.ok(await world.time.run(() => scene.shardsOn(1) <= Math.max(0, before - 25), 3 * MINUTE_MS));
+    world.crash(++cuts % 3 === 1);
+    await world.start();
+  }
+  await scene.pass(1);
+  t.ok(cuts > 2);
+  t.same(strandedRecords(world, scene.rows), []);
+  scene.pull(2);
+  t.same(await scene.unreadable(), []);
+});
+
+await t.test('random histories in which disks die keep all invariants', async (t) => {
+  let rebuilds = 0;
+  for (let seed = 1; seed <= byTier(6, 60); seed++) {
+    const history = withQuickRebuilds(historyOf(3 * seed));
+    const steps = history.steps.map((step): Step => (step.kind === 'fault' && step.seed % 2 === 0 ? { ...step, fault: 'dies' } : step));
+    const { error, tally } = await run({ ...history, steps });
+    t.equal(error?.message, undefined, `seed ${3 * seed}`);
+    rebuilds += tally.get('a dead disk was rebuilt without a command') ?? 0;
+  }
+  t.ok(rebuilds > 0, `${rebuilds} rebuilds`);
+});
