@@ -10,6 +10,7 @@ import { BLOB_BYTES_MAX, BLOB_SHARDS_MAX, COMMIT_INLINE_BYTES_MAX, FRAME_BYTES, 
 import type { Location } from '../base/data/location.js';
 import { Semaphore } from '../base/async/semaphore.js';
 import type { DigestRequest } from '../disk/device/stripe.js';
+import { takesWrites } from '../disk/disk-set.js';
 import { Damaged } from './operations/damaged.js';
 import { Freeing } from './operations/freeing.js';
 import { Inspector } from './operations/inspector.js';
@@ -319,6 +320,10 @@ class BlobStorage implements Storage {
     return this.#freeing.scan(filter);
   }
 
+  freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
+    return this.#run(() => this.#freeing.freeMissed(proceeds));
+  }
+
   freeRecord(record: FoundRecord): Promise<void> {
     return this.#run(() => this.#freeing.freeRecord(record));
   }
@@ -329,6 +334,12 @@ class BlobStorage implements Storage {
 
   reserveForIndexBackup(bytes: number): void {
     this.#pool.space.indexBackupBytes = bytes;
+  }
+
+  roomBytes(): ReadonlyMap<DiskNumber, number> {
+    const { space } = this.#pool;
+    const roomy = space.withRoom(space.dataMembers().filter(takesWrites), 0, 1);
+    return new Map(roomy.map(({ disk, freeBytes }) => [disk, freeBytes]));
   }
 
   indexRoomBytes(): Promise<number> {

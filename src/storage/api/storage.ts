@@ -305,6 +305,14 @@ export interface Storage {
    */
   scan(filter?: SegmentFilter): AsyncIterable<FoundRecord>;
   /**
+   * Frees the records of this epoch that `free` had to leave on an offline or read-only disk, if that disk takes writes again. `scan` finds
+   * those of earlier epochs.
+   * @param proceeds is awaited before each record, and ends the work if it resolves with false
+   * @returns the bytes of the records
+   * @throws OperatingError as `free`
+   */
+  freeMissed(proceeds: () => Promise<boolean>): Promise<number>;
+  /**
    * Frees one unreferenced record.
    * @throws OperatingError if the disk fails to read or free the record and is still online
    */
@@ -315,6 +323,8 @@ export interface Storage {
   capacity(fresh?: boolean, storageClass?: number): Promise<PoolCapacity>;
   /** Keeps room for an index backup of this size on each disk, because the space of moved data is freed only after one (I14). */
   reserveForIndexBackup(bytes: number): void;
+  /** Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`. */
+  roomBytes(): ReadonlyMap<DiskNumber, number>;
   /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
   indexRoomBytes(): Promise<number>;
   close(): Promise<void>;
