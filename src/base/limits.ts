@@ -50,6 +50,8 @@ export const SMALL_SEGMENT_BYTES = 16 * MiB;
 /** A segment of at least this size with less than this share of live data is compacted. Moving the data costs a third of what it frees. */
 export const COMPACT_LIVE_SHARE = 0.25;
 export const COMPACT_SEGMENT_BYTES_MIN = 1 * MiB;
+/** Where holes cannot be punched and space is short, a segment is compacted as soon as this share of it is dead. */
+export const COMPACT_DEAD_SHARE_MIN = 1 / 32;
 
 /** A replica's thread that makes no progress for this long hangs in its disk. Syncing a large batch on a slow disk takes less. */
 export const REPLICA_STALL_MS = 120_000;

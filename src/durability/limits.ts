@@ -10,6 +10,9 @@ export const COMPACT_SURVEYS_MAX = 16;
 /** The most data that one round moves. */
 export const COMPACT_BYTES_MAX = 64 * MiB;
 
+/** The most segments that one run of `ostraka compact` empties. At their full size they hold 64 TiB. */
+export const COMPACT_JOB_SEGMENTS_MAX = 65_536;
+
 /** The first delay before the collector retries space that a disk refused to free. A retry costs one call for each shard. */
 export const COLLECT_RETRY_MS_MIN = 1_000;
 /** The delay doubles with each failure, up to this. */

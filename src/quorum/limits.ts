@@ -5,6 +5,8 @@ import { KiB, MiB } from '../base/limits.js';
  * A voter starts a new log file at this size. It usually keeps two or three files, and each kept entry costs 48 bytes of memory per voter.
  */
 export const LOG_FILE_BYTES_MAX = 16 * MiB;
+/** It does so earlier if the file has reached this share of its disk. Three such files take less than half of a small disk's reserve. */
+export const LOG_FILE_DISK_SHARE = 1 / 64;
 /** The approximate memory overhead of an entry that the leader holds in memory. */
 export const LOG_ENTRY_MEMORY_BYTES = 600;
 /**

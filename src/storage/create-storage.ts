@@ -329,10 +329,16 @@ class BlobStorage implements Storage {
   }
 
   capacity(fresh = false, storageClass = 0): Promise<PoolCapacity> {
-    return this.#run(() => this.#pool.space.capacity(this.#pool.classes.get(storageClass), fresh));
+    return this.#run(async () => {
+      const layout = this.#pool.classes.get(storageClass);
+      const capacity = await this.#pool.space.capacity(layout, fresh);
+      const disks = this.#pool.space.dataMembers(layout.disks).filter(takesWrites);
+      const rawDeadBytes = disks.reduce((sum, { member }) => sum + this.#freeing.deadBytes(member.number), 0);
+      return rawDeadBytes === 0 ? capacity : { ...capacity, rawDeadBytes };
+    });
   }
 
-  reserveForIndexBackup(bytes: number): void {
+  reserveForIndexBackup(bytes: () => number): void {
     this.#pool.space.indexBackupBytes = bytes;
   }
 

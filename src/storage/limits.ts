@@ -67,6 +67,8 @@ export const BAD_SECTORS_MS = 10_000;
 /** Bounds, with DAMAGED_BYTES_MAX, the corrupt records that each disk keeps. This is more than an operator would inspect. */
 export const DAMAGED_RECORDS_MAX = 256;
 export const DAMAGED_BYTES_MAX = 64 * MiB;
+/** On a small disk they take at most this share, so that they do not use up its reserve. */
+export const DAMAGED_DISK_SHARE = 1 / 64;
 /** The number of discarded blobs that are remembered for a retry after a disk refused to free them. The next start finds any others. */
 export const DISCARDED_BLOBS_MAX = 1024;
 /** The records that are remembered until their disk returns and can free them: terabytes, in 48 MiB. The next start finds any others. */

@@ -41,6 +41,7 @@ export interface PoolSettings {
   /** Log entries that are applied to the index before the namespace opens. */
   entries?: readonly LogEntry[];
   epoch?: number;
+  previousEpoch?: number;
   clock?: Clock;
   readOnly?: boolean;
   settings?: Partial<NamespaceOptions['settings']>;
@@ -85,6 +86,7 @@ export async function openPool(test: typeof t | Test, options: PoolSettings = {}
     epoch,
     readOnly: options.readOnly ?? false,
     onInvalidate: (ino) => invalidated.push(ino),
+    ...(options.previousEpoch !== undefined && { previousEpoch: options.previousEpoch }),
     ...(options.unsaved !== undefined && { unsaved: options.unsaved }),
     ...(options.written !== undefined && { written: options.written }),
     ...(options.inherited !== undefined && { inherited: options.inherited }),

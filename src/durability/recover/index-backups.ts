@@ -14,7 +14,7 @@ const NAME = /^INDEX-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,16})\.ostraka
 const UNFINISHED = '.new';
 /** A disk needs this much free space, or an eighth of its size if that is less, to take a backup. */
 const FREE_BYTES_MIN = 64 * MiB;
-/** The same for a backup that lets a full pool free space. */
+/** The same for a backup that lets a full pool free space, where a 64th of the disk is enough. The repacker leaves more than that. */
 const URGENT_FREE_BYTES_MIN = 1 * MiB;
 
 /** An index backup on a disk. */
@@ -150,7 +150,7 @@ async function writeCopies(
   };
   for (const disk of disks) {
     if (writing.length === copies) break;
-    const file = await attempt(disk, () => begin(disk, temporary, beingWritten, urgent ? URGENT_FREE_BYTES_MIN : FREE_BYTES_MIN));
+    const file = await attempt(disk, () => begin(disk, temporary, beingWritten, urgent));
     if (file !== undefined) writing.push({ disk, file });
   }
   const abandon = async ({ disk, file }: Writing): Promise<void> => {
@@ -191,10 +191,10 @@ async function survivors(
 }
 
 /** Creates the temporary file, and removes those that earlier attempts left behind. */
-async function begin(disk: Disk, temporary: string, beingWritten: ReadonlySet<string>, freeBytesMin: number): Promise<DiskFile> {
+async function begin(disk: Disk, temporary: string, beingWritten: ReadonlySet<string>, urgent: boolean): Promise<DiskFile> {
   const { freeBytes, totalBytes } = await disk.capacity();
-  if (freeBytes < Math.min(freeBytesMin, totalBytes / 8))
-    throw new OperatingError('ENOSPC', 'not enough free space for an index backup', { disk: disk.directory });
+  const freeBytesMin = urgent ? Math.min(URGENT_FREE_BYTES_MIN, totalBytes / 64) : Math.min(FREE_BYTES_MIN, totalBytes / 8);
+  if (freeBytes < freeBytesMin) throw new OperatingError('ENOSPC', 'not enough free space for an index backup', { disk: disk.directory });
   await disk.makeDirectory(BACKUP_DIRECTORY);
   await disk.syncDirectory('');
   for (const name of await disk.list(BACKUP_DIRECTORY)) {

@@ -7,6 +7,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { type OperatingError, refuse } from '../../base/errors.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
+import { COMPACT_JOB_SEGMENTS_MAX } from '../limits.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkRate, Pace, rateOf } from '../jobs/pace.js';
@@ -71,6 +72,7 @@ export class Compact implements JobKind {
       );
       await pause();
     });
+    await this.#compactSegments(pause);
     progress.totalBytes = progress.doneBytes;
     const left = await space.reclaimableOf(undefined);
     if (left.keptBytes > 0 && renewal.failure !== undefined) obstacles.push(`the index backup has failed: ${renewal.failure.message}`);
@@ -79,5 +81,15 @@ export class Compact implements JobKind {
     if (obstacles.length > 0)
       throw new JobUnfinished(`${formatBytes(result.leftBytes)} could not be reclaimed: ${obstacles.join('; ')}`, result);
     return result;
+  }
+
+  /** Where holes cannot be punched, a freed blob keeps its space until its segments are compacted. */
+  async #compactSegments(pause: () => Promise<void>): Promise<void> {
+    const { space } = this.options.namespace;
+    // Concurrent writes may add dead space as fast as it is freed.
+    for (let segments = 0; segments < COMPACT_JOB_SEGMENTS_MAX; segments++) {
+      if (!(await space.segmentReclaimer())) return;
+      await pause();
+    }
   }
 }

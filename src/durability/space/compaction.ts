@@ -12,14 +12,18 @@
  * 64 segments that hold less than 16 MiB each. It moves their records as a drain does, at most 64 MiB in a round, and the file is deleted
  * with its last record. The live size of a segment from an earlier epoch is known only after a scan, so each round scans up to 16 small or
  * partly freed segments on each disk.
+ *
+ * Where holes cannot be punched, it also takes fuller segments while their disk is short of room, and for a write that waits (I18).
  */
 import type { ServiceParts } from '../jobs/parts.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, crashOnBug } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { ScannedShard, SegmentUse } from '../../storage/api/storage.js';
+import { FREE_SHARE_OF_UNUSED } from '../../namespace/limits.js';
 import { Pace } from '../jobs/pace.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
 import { plural } from '../../base/plural.js';
@@ -50,6 +54,12 @@ export function worthEmptying(segments: readonly SegmentUse[]): SegmentUse[] {
   return live.filter((segment) => sparse(segment) || tooMany.has(segment));
 }
 
+/** Returns the segments whose freed records still take space, the most profitable first. */
+function withDeadSpace(segments: readonly SegmentUse[]): SegmentUse[] {
+  const dead = segments.filter(({ deadBytes, liveRecords }) => deadBytes > 0 && liveRecords > 0);
+  return dead.sort((a, b) => a.liveBytes / a.bytes - b.liveBytes / b.bytes);
+}
+
 export class Compactor {
   readonly #options: CompactorOptions;
   readonly #rebuilder: Rebuilder;
@@ -57,6 +67,8 @@ export class Compactor {
   /** The live records of each segment from which nothing could be moved. The segment is skipped until that number changes. */
   readonly #left = new Map<string, number>();
   #task: Task | undefined;
+  /** Allows one segment to be emptied at a time. */
+  readonly #lock = new Mutex();
 
   constructor(options: CompactorOptions) {
     this.#options = options;
@@ -91,11 +103,9 @@ export class Compactor {
   async compact(): Promise<CompactReport> {
     const report = { segments: 0, records: 0, bytes: 0 };
     let failed: unknown;
-    for (const { member, disk, readOnly } of this.#options.disks.members()) {
-      // A draining disk is emptied anyway, and a read-only disk cannot free space. On a store, only live records take any.
-      if (member.role !== 'data' || member.state !== 'active' || disk === undefined || readOnly || disk.remote) continue;
+    for (const disk of this.#disks) {
       try {
-        await this.#compactDisk(member.number, report);
+        await this.#compactDisk(disk, report);
       } catch (thrown) {
         crashOnBug(thrown);
         failed ??= thrown;
@@ -105,19 +115,64 @@ export class Compactor {
     return report;
   }
 
+  /** A draining disk is emptied anyway, and a read-only disk cannot free space. On a store, only live records take any. */
+  get #disks(): DiskNumber[] {
+    const local = this.#options.disks.members().filter(({ disk, readOnly }) => disk !== undefined && !readOnly && !disk.remote);
+    return local.filter(({ member }) => member.role === 'data' && member.state === 'active').map(({ member }) => member.number);
+  }
+
+  /**
+   * Empties one segment with dead space at full speed, on the fullest disk that has one. Resolves with false if nothing could be moved.
+   * The space is free once the collector has run.
+   */
+  async emptyOneSegment(): Promise<boolean> {
+    const { storage, log } = this.#options;
+    const roomBytes = storage.roomBytes();
+    for (const disk of this.#disks.sort((a, b) => (roomBytes.get(a) ?? 0) - (roomBytes.get(b) ?? 0)))
+      try {
+        await storage.survey(disk, COMPACT_SURVEYS_MAX);
+        for (const segment of withDeadSpace(storage.segments(disk))) {
+          const report = { segments: 0, records: 0, bytes: 0 };
+          if (!this.#isLeft(segment)) await this.#lock.enqueue(() => this.#empty(segment, report, true));
+          if (report.records > 0) return true;
+        }
+      } catch (thrown) {
+        log('warn', `a segment could not be compacted: ${asOperatingError(thrown).message}`, { disk });
+      }
+    return false;
+  }
+
+  #isLeft(segment: SegmentUse): boolean {
+    return this.#left.get(keyOf(segment)) === segment.liveRecords;
+  }
+
+  /** Returns the segments to empty so that at least a quarter of the disk's unused space is free. */
+  #neededFor(disk: DiskNumber, segments: readonly SegmentUse[]): SegmentUse[] {
+    const dead = withDeadSpace(segments);
+    let freeBytes = this.#options.storage.roomBytes().get(disk) ?? 0;
+    const targetBytes = dead.reduce((sum, { deadBytes }) => sum + deadBytes, freeBytes) * FREE_SHARE_OF_UNUSED;
+    const needed: SegmentUse[] = [];
+    for (const segment of dead) {
+      if (freeBytes >= targetBytes) break;
+      needed.push(segment);
+      freeBytes += segment.deadBytes;
+    }
+    return needed;
+  }
+
   async #compactDisk(disk: DiskNumber, report: Writable<CompactReport>): Promise<void> {
     const { storage } = this.#options;
     await storage.survey(disk, COMPACT_SURVEYS_MAX);
     const segments = storage.segments(disk);
     this.#forgetGone(disk, segments);
-    for (const segment of worthEmptying(segments)) {
+    for (const segment of new Set([...worthEmptying(segments), ...this.#neededFor(disk, segments)])) {
       if (this.#task?.stopped === true || report.bytes >= COMPACT_BYTES_MAX) return;
-      if (this.#left.get(keyOf(segment)) === segment.liveRecords) continue;
-      await this.#empty(segment, report);
+      if (!this.#isLeft(segment)) await this.#lock.enqueue(() => this.#empty(segment, report, false));
     }
   }
 
-  async #empty(segment: SegmentUse, report: Writable<CompactReport>): Promise<void> {
+  /** @param isUrgent a write waits, so the whole segment is emptied without a pause */
+  async #empty(segment: SegmentUse, report: Writable<CompactReport>, isUrgent: boolean): Promise<void> {
     const { storage, clock } = this.#options;
     const ending = (): boolean => this.#task?.stopped === true;
     let moved = 0;
@@ -128,8 +183,8 @@ export class Compactor {
       const bytes = await this.#move(found);
       if (bytes > 0) moved++;
       report.bytes += bytes;
-      if (ending() || report.bytes >= COMPACT_BYTES_MAX) break;
-      await this.#pace.after(clock.monotonicMs() - startedMs, bytes, ending);
+      if (ending() || (!isUrgent && report.bytes >= COMPACT_BYTES_MAX)) break;
+      if (!isUrgent) await this.#pace.after(clock.monotonicMs() - startedMs, bytes, ending);
       await clock.yield();
     }
     report.records += moved;

@@ -1,6 +1,7 @@
-/** Writes and deletes extent rows, together with their references and back references. No other code may do that. */
+/** Writes and deletes extent rows, together with their references and back references. Only the packer replaces inline rows directly. */
 import { encodeExtent, type Extent, GIVEN_UP } from '../../index/schema/extent-row.js';
 import { extentKey } from '../../index/schema/tables.js';
+import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 
 /** Identifies a content. */
@@ -20,7 +21,13 @@ export function deleteExtentRow(change: MetadataTransaction, content: ContentId,
   count(change, content, extent, -1);
 }
 
+/** Counts inline data that is added (1) or leaves the index (-1). */
+export function countInline(change: MetadataTransaction, bytes: number, weight: 1 | -1): void {
+  if (bytes > PACK_EXTENT_BYTES_MIN) change.unpackedBytes += weight * bytes;
+}
+
 function count(change: MetadataTransaction, { ino, generation }: ContentId, extent: Extent, weight: 1 | -1): void {
+  if (extent.kind === 'inline') countInline(change, extent.bytes, weight);
   if (extent.kind !== 'blob' || extent.blob === GIVEN_UP) return;
   change.addReferences(extent.blob, weight);
   change.usage.count(ino, generation, extent, weight);

@@ -57,6 +57,8 @@ export class Space {
   reclaimer: Reclaimer = async () => false;
   /** The same for the blobs that are kept for the newest index backup. It writes another backup. */
   keptReclaimer: Reclaimer = async () => false;
+  /** Deletes a segment file whose freed records still take space. The compactor sets it. */
+  segmentReclaimer: Reclaimer = async () => false;
   /** Repacks sparse blobs. The repacker sets it. */
   repacker: (need: Need) => Promise<boolean> = async () => false;
   /** Has the other partitions of a cluster reclaim their space, which lies on the same stores. */
@@ -98,7 +100,8 @@ export class Space {
     // Only a part of another group's blobs may lie on these disks, and an undecided recovery frees no older blob (I14).
     const totals = await this.#sumOf((other) => group === '' || other.group === group);
     const isReclaimable = capacity.refusal === undefined && !(await isUndecided(this.#index));
-    const reclaimableBytes = isReclaimable ? this.userBytesOf(totals.sparseDiskBytes + totals.keptDiskBytes, storageClass) : 0;
+    const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
+    const reclaimableBytes = isReclaimable ? this.userBytesOf(diskBytes, storageClass) : 0;
     const { usableBytes, usableFreeBytes } = capacity;
     return { ...capacity, availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)) };
   }
@@ -178,7 +181,9 @@ export class Space {
   /** Works like `reclaim`, but asks no other partition. */
   async reclaimOwn(need: Need | undefined): Promise<boolean> {
     if (await this.freeDeleted()) return true;
-    if (need !== undefined && this.#lacks(need) && (await this.repacker(need))) return true;
+    const movesData = need !== undefined && this.#lacks(need);
+    if (movesData && (await this.#gainBy(this.segmentReclaimer))) return true;
+    if (movesData && (await this.repacker(need))) return true;
     return this.freeKept();
   }
 

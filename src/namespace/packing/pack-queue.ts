@@ -96,7 +96,13 @@ export class PackQueue {
 
   /** The files of a class whose disks are full or offline stay in the queue, and do not keep those of other classes from being packed. */
   async #hasRoom(ino: number, bytes: number): Promise<boolean> {
-    return this.#options.space.freeBytesOf(await classOfExtent(this.#options.metadataStore, ino, undefined)) >= bytes;
+    const { space, metadataStore } = this.#options;
+    const storageClass = await classOfExtent(metadataStore, ino, undefined);
+    const freeBytes = space.freeBytesOf(storageClass);
+    if (freeBytes >= bytes) return true;
+    // The store then waits for the repacker.
+    const { sparseBytes, keptBytes } = await space.reclaimableOf(storageClass);
+    return space.refusalOf(storageClass) === undefined && freeBytes + sparseBytes + keptBytes >= bytes;
   }
 
   /** Skips a small file that is about to be rewritten. A large file is not skipped, because a database is always about to change. */

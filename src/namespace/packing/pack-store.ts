@@ -15,7 +15,7 @@ import { type BlobExtent, encodeExtent } from '../../index/schema/extent-row.js'
 import { extentKey, packableKey, parseExtentKey } from '../../index/schema/tables.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { classOfExtent } from './extent-class.js';
-import { deleteExtentRow, putExtentRow } from '../content/extent-rows.js';
+import { countInline, deleteExtentRow, putExtentRow } from '../content/extent-rows.js';
 import { dropStagedBlobs, stageBlob } from '../content/staged-blobs.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 
@@ -146,7 +146,8 @@ export class PackStore {
       // The many files that are packed from memory need no await.
       if (!(typeof still === 'boolean' ? still : await still)) continue;
       const { ino, generation, offset } = parseExtentKey(key);
-      if (from !== undefined) await this.#options.kept.leave(change, { ino, generation }, from);
+      if (from === undefined) countInline(change, data.length, -1);
+      else await this.#options.kept.leave(change, { ino, generation }, from);
       if (piece !== undefined && follows(piece, { ino, generation, offset, blobOffset })) {
         change.delete(key);
         piece = { ...piece, bytes: piece.bytes + data.length };

@@ -81,6 +81,8 @@ export class MetadataStore {
   onNameRemoved: (parent: number, name: string) => void = () => undefined;
   /** Called after a commit that has changed the usage of blobs. `isUnmeasured` says that it has left work for the meter. */
   onUsage: (isUnmeasured: boolean) => void = () => undefined;
+  /** The inline data that was committed since the start, and is not packed yet. */
+  unpackedBytes = 0;
   /** The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents (I14). */
   changesMin = 0;
   /** The commits of `change`. While this stays the same, so do all files. */
@@ -266,6 +268,7 @@ export class MetadataStore {
     }
     if (change.usesQuotas) for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
     this.#counters = change.counters;
+    this.unpackedBytes = Math.max(0, this.unpackedBytes + change.unpackedBytes);
     this.snapshots.totals = change.snapshotTotals;
     for (const ino of change.contents) this.onContent(ino);
     for (const effect of change.effects) effect();

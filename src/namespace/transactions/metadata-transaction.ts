@@ -108,6 +108,8 @@ export class MetadataTransaction implements Transaction {
   /** The inodes whose extents were written or dropped. */
   readonly contents: number[] = [];
   counters: Counters;
+  /** What it adds to `MetadataStore.unpackedBytes`. */
+  unpackedBytes = 0;
   readonly snapshots: SnapshotSet;
   snapshotTotals: SnapshotTotals;
   /** True if the transaction creates or deletes a snapshot. */

@@ -238,9 +238,14 @@ export class DeadDisks implements DeadShards {
   }
 
   async #measure({ disks }: CountedContents): Promise<DiskUse> {
-    const { storage } = this.#options;
+    const { storage, namespace } = this.#options;
+    const reclaimableBytes = new Map<string, number>();
+    for (const { name, number } of namespace.gate.undecided ? [] : namespace.classes.defined.all()) {
+      const { sparseDiskBytes, keptDiskBytes } = await namespace.space.totalsOf(number);
+      reclaimableBytes.set(name, sparseDiskBytes + keptDiskBytes);
+    }
     await storage.capacity();
-    return { contents: disks, roomBytes: storage.roomBytes() };
+    return { contents: disks, roomBytes: storage.roomBytes(), reclaimableBytes };
   }
 
   /** Names the work for heal. It differs after a run that has made progress, because another run may make more. */

@@ -138,6 +138,7 @@ export class IndexBackupRenewal {
       const stamp = backups.completeStamp;
       await external?.renewCheckpoint();
       await namespace.kept.release(stamp);
+      await this.#room.update();
       this.#releasedStamp = stamp;
       this.failure = undefined;
       onReleased();

@@ -18,16 +18,21 @@ export class IndexBackupRoom {
   /** The size of the newest backup, and the stamp at which it was looked up. Another listing would wake idle disks. */
   #newest: { readonly bytes: number; readonly stamp: number } | undefined;
 
-  constructor(private readonly options: IndexBackupRoomOptions) {}
+  constructor(private readonly options: IndexBackupRoomOptions) {
+    options.storage.reserveForIndexBackup(() => this.#nextBytes);
+  }
 
+  /** A pool can fill between two backups, and small files can arrive faster than they are packed. */
+  get #nextBytes(): number {
+    const { counters, unpackedBytes } = this.options.namespace.metadataStore;
+    const estimatedBytes = counters.inodes * BACKUP_BYTES_PER_INODE + counters.usedBytes * BACKUP_SHARE_OF_DATA;
+    return Math.max(estimatedBytes, (this.#newest?.bytes ?? 0) * BACKUP_GROWTH) + unpackedBytes;
+  }
+
+  /** Looks at the newest backup, unless it is known. */
   async update(): Promise<void> {
-    const { namespace, backups, storage } = this.options;
-    const stamp = backups.completeStamp;
+    const stamp = this.options.backups.completeStamp;
     if (this.#newest?.stamp !== stamp) this.#newest = { bytes: await this.#newestBytes(), stamp };
-    // A pool can fill between two backups.
-    const { inodes, usedBytes } = namespace.metadataStore.counters;
-    const estimatedBytes = inodes * BACKUP_BYTES_PER_INODE + usedBytes * BACKUP_SHARE_OF_DATA;
-    storage.reserveForIndexBackup(Math.max(estimatedBytes, this.#newest.bytes * BACKUP_GROWTH));
   }
 
   /** Returns the size of the largest among the disks' newest backups. A disk that cannot be read is passed over. */

@@ -6,7 +6,7 @@
 import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { within } from '../../base/async/waiting.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { ignoreFailure, orElse } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
@@ -55,6 +55,8 @@ const COUNT_INTERVAL_MS = 24 * 3_600_000;
 const SWEEP_RETRY_MS = 600_000;
 /** How long that search delays the start of a heal or a drain. It needs a seek for each record, which takes days on full rotating disks. */
 const SWEEP_FIRST_MS = 5000;
+/** How long a write that needs space waits for the release of a deleted snapshot, before it looks at the free space again. */
+const RELEASE_WAIT_MS = 1000;
 /** The most damaged blobs that wait to be recorded. Further damage is dropped, and the next read finds it again. */
 const DAMAGED_BLOBS_MAX = 4096;
 
@@ -196,7 +198,8 @@ export class Services {
   start(): void {
     this.#resumePasses();
     this.#collector.start();
-    this.#options.namespace.space.reclaimer = () => this.#collector.reclaim();
+    this.#options.namespace.space.reclaimer = () => this.#freeDeleted();
+    this.#options.namespace.space.segmentReclaimer = async () => (await this.#compactor.emptyOneSegment()) && this.#collector.reclaim();
     this.#options.namespace.space.keptReclaimer = async () => (await this.renewal.releaseNow()) && this.#collector.reclaim();
     this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
@@ -215,6 +218,16 @@ export class Services {
     this.#poll('heal-start', 'starting heal', (isRetry) => this.#startHeal(isRetry));
     this.#poll('drain-start', 'starting drain', (isRetry) => this.#startDrain(isRetry));
     this.#poll('convert-start', 'starting a conversion', (isRetry) => this.#conversion.round(isRetry));
+  }
+
+  /** A deleted snapshot gives its data to the collector in the background, and a waiting write must not fail before that (I18). */
+  async #freeDeleted(): Promise<boolean> {
+    const { namespace, clock } = this.#options;
+    if (await this.#collector.reclaim()) return true;
+    if (namespace.snapshots.deleting === 0) return false;
+    const released = namespace.snapshots.released().then(() => true, orElse(false));
+    // A release that is still running has made progress. One that has failed reports that itself.
+    return (await within(clock, RELEASE_WAIT_MS, released)) ?? true;
   }
 
   /** Reports work that the log drives, because it must go on while the pool opens and closes. */

@@ -29,6 +29,8 @@ export interface DiskUse {
   readonly contents: ReadonlyMap<DiskNumber, DiskContent>;
   /** The free bytes of each online disk, without its reserve. */
   readonly roomBytes: ReadonlyMap<DiskNumber, number>;
+  /** The space on the disks that the repacker frees in each class as the rebuild uses up the room, by the name of the class. */
+  readonly reclaimableBytes: ReadonlyMap<string, number>;
 }
 
 /**
@@ -51,12 +53,13 @@ export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: Di
  * Compares all shards on the disks of a class with what the remaining ones can hold under its code and their zones. The shards of other
  * classes count as if they were its own.
  */
-function lackingBytes({ grouping, members }: RebuildScene, { need, left }: ClassRemainder, { contents, roomBytes }: DiskUse): number {
+function lackingBytes({ grouping, members }: RebuildScene, { need, left }: ClassRemainder, use: DiskUse): number {
+  const { contents, roomBytes, reclaimableBytes } = use;
   const bytesOn = (disk: DiskNumber): number => contents.get(disk)?.bytes ?? 0;
   const targets = disksOfClass(grouping, need, members);
   const shards = need.k + need.m;
   const storedBytes = targets.reduce((sum, { number }) => sum + bytesOn(number), 0);
   const sized = left.map(({ number, zone }) => ({ disk: number, zone, bytes: bytesOn(number) + (roomBytes.get(number) ?? 0) }));
   const capacityBytes = shards * shardBytesThatFit(sized, shards, newBlobsOn(targets, need).zoneShards);
-  return Math.ceil(storedBytes - (1 - REBUILD_FREE_SHARE) * capacityBytes);
+  return Math.ceil(storedBytes - (reclaimableBytes.get(need.name) ?? 0) - (1 - REBUILD_FREE_SHARE) * capacityBytes);
 }

@@ -41,6 +41,7 @@ import {
   LOG_BLANK_BYTES,
   LOG_BLANK_STAGGER,
   LOG_FILE_BYTES_MAX,
+  LOG_FILE_DISK_SHARE,
   LOG_PREALLOCATE_BYTES,
   LOG_WRITE_BYTES_MAX,
 } from '../limits.js';
@@ -135,6 +136,12 @@ function packRecords(records: readonly LogRecord[]): PackedRecords {
   return packed;
 }
 
+/** On a small disk, files of the usual size would use up the reserve, which a full pool needs to reclaim space (I18). */
+async function fileBytesMaxOn(disk: WriterOptions['disk']): Promise<number> {
+  const { totalBytes } = await disk.capacity();
+  return Math.min(LOG_FILE_BYTES_MAX, Math.max(LOG_PREALLOCATE_BYTES, totalBytes * LOG_FILE_DISK_SHARE));
+}
+
 export class VoterWriter {
   readonly #options: WriterOptions;
   #first: FileId | undefined;
@@ -145,6 +152,8 @@ export class VoterWriter {
   #header: LogFileHeader | undefined;
   #offset = 0;
   #allocated = 0;
+  /** The size at which a new file is started. It is determined when a file first grows large. */
+  #fileBytesMax: number | undefined;
   /** The file has been written and synced before up to this offset. */
   #blank = 0;
   /** The number of consecutive small appends. */
@@ -202,7 +211,8 @@ export class VoterWriter {
   async append(records: readonly LogRecord[]): Promise<string> {
     const { disk } = this.#options;
     const last = must(records.at(-1), 'there is something to append');
-    const startsFile = this.#file === undefined || this.#offset >= LOG_FILE_BYTES_MAX;
+    if (this.#offset >= LOG_PREALLOCATE_BYTES) this.#fileBytesMax ??= await fileBytesMaxOn(disk);
+    const startsFile = this.#file === undefined || this.#offset >= (this.#fileBytesMax ?? Infinity);
     if (startsFile) await this.#startFile();
     const file = must(this.#file, 'a log file is open');
     if (startsFile) await disk.syncDirectory(QUORUM_DIRECTORY);

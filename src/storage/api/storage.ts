@@ -128,6 +128,8 @@ export interface SegmentUse {
   /** The total size of the records that have not been freed. */
   readonly liveBytes: number;
   readonly liveRecords: number;
+  /** The space that its freed records still take, because its file system cannot punch holes. */
+  readonly deadBytes: number;
 }
 
 /** Pool space in bytes. */
@@ -138,6 +140,8 @@ export interface PoolCapacity {
   /** The amount of user data that all disks together can hold in the class that was asked for, by default class 0. */
   readonly usableBytes: number;
   readonly usableFreeBytes: number;
+  /** The raw space that compaction can free, on disks whose file systems cannot punch holes. */
+  readonly rawDeadBytes?: number;
   /** Why no blob can be stored regardless of free space: too few disks are online (EIO), or some of them are read-only (EROFS). */
   readonly refusal: OperatingError | undefined;
 }
@@ -322,7 +326,7 @@ export interface Storage {
    */
   capacity(fresh?: boolean, storageClass?: number): Promise<PoolCapacity>;
   /** Keeps room for an index backup of this size on each disk, because the space of moved data is freed only after one (I14). */
-  reserveForIndexBackup(bytes: number): void;
+  reserveForIndexBackup(bytes: () => number): void;
   /** Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`. */
   roomBytes(): ReadonlyMap<DiskNumber, number>;
   /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */

@@ -47,7 +47,7 @@ interface Answer {
 
 export class Space {
   /** See `Storage.reserveForIndexBackup`. */
-  indexBackupBytes = 0;
+  indexBackupBytes = (): number => 0;
   readonly #diskSet: DiskSet;
   readonly #clock: Clock;
   readonly #unfilledBytes: (disk: DiskNumber) => number;
@@ -157,7 +157,7 @@ export class Space {
   /** Returns the space that must stay free on a disk. A large index backup adds to it what does not fit in the repacker's margin. */
   #unusedBytes({ totalBytes }: Known, reserve: number): number {
     const fullBytes = reserveBytes(totalBytes);
-    const backupBytes = reserve === 0 ? 0 : Math.max(0, this.indexBackupBytes - (fullBytes * REPACK_RESERVE_LEFT) / 2);
+    const backupBytes = reserve === 0 ? 0 : Math.max(0, this.indexBackupBytes() - (fullBytes * REPACK_RESERVE_LEFT) / 2);
     return reserve * fullBytes + backupBytes;
   }
 

@@ -15,7 +15,7 @@ import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { isFull, type Pool } from '../disks/pool.js';
 import { SEGMENT_COUNTERS } from '../format/segment-format.js';
 import type { FoundRecord } from '../api/storage.js';
-import { DAMAGED_BYTES_MAX, DAMAGED_RECORDS_MAX, SCAN_READ_BYTES_MAX } from '../limits.js';
+import { DAMAGED_BYTES_MAX, DAMAGED_DISK_SHARE, DAMAGED_RECORDS_MAX, SCAN_READ_BYTES_MAX } from '../limits.js';
 
 export const DAMAGED_DIRECTORY = 'damaged';
 
@@ -61,7 +61,8 @@ export class Damaged {
       await disk.makeDirectory(DAMAGED_DIRECTORY);
       const kept = (await disk.list(DAMAGED_DIRECTORY)).map(parseName).filter((file) => file !== undefined);
       if (kept.some((file) => file.place === place)) return true;
-      await makeRoom(disk, kept, bytes);
+      await this.#pool.space.refresh();
+      await makeRoom(disk, kept, bytes, Math.min(DAMAGED_BYTES_MAX, this.#pool.space.totalBytes(number) * DAMAGED_DISK_SHARE));
       const held = await diskSegments.acquire(segment);
       try {
         const { seconds, nanoseconds } = this.#clock.now();
@@ -85,11 +86,11 @@ export class Damaged {
 }
 
 /** Removes the oldest until one more fits. */
-async function makeRoom(disk: Disk, kept: KeptFile[], bytes: number): Promise<void> {
+async function makeRoom(disk: Disk, kept: KeptFile[], bytes: number, bytesMax: number): Promise<void> {
   kept.sort((a, b) => a.ms - b.ms);
   let total = kept.reduce((sum, file) => sum + file.bytes, bytes);
   for (const [index, file] of kept.entries()) {
-    if (total <= DAMAGED_BYTES_MAX && kept.length - index < DAMAGED_RECORDS_MAX) return;
+    if (total <= bytesMax && kept.length - index < DAMAGED_RECORDS_MAX) return;
     await disk.unlink(`${DAMAGED_DIRECTORY}/${file.name}`);
     total -= file.bytes;
   }

@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
 import { segmentEpoch, type DiskNumber, type SegmentId } from '../../base/data/ids.js';
-import { COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
+import { COMPACT_DEAD_SHARE_MIN, COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import type { DiskFile, Disk } from '../../disk/device/disk.js';
 import { freeRecordSpace } from '../format/freed-record.js';
@@ -150,6 +150,7 @@ export class Freeing {
       returned = await freeRecordSpace(file, this.#identity(diskSegments, segment), offset, bytes);
     };
     if (!(await this.#withFile(diskSegments, segment, 'write', free))) return leave();
+    diskSegments.punchesHoles = returned;
     if (returned) this.#pool.space.take(disk, -bytes);
     const sealed = this.#sealed.get(key);
     if (own) {
@@ -362,8 +363,9 @@ export class Freeing {
   /** See `Storage.survey`. */
   async survey(disk: DiskNumber, count: number): Promise<void> {
     const diskSegments = this.#pool.segmentsOn(disk);
+    const liveShare = (): number => (diskSegments.punchesHoles === false ? 1 - COMPACT_DEAD_SHARE_MIN : COMPACT_LIVE_SHARE);
     const isSparse = (key: string, sizeBytes: number): boolean =>
-      this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * COMPACT_LIVE_SHARE;
+      this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * liveShare();
     const isSurveyed = (key: string, largeBytes = this.#large.get(key)): boolean =>
       this.#sealed.has(key) || (largeBytes !== undefined && !isSparse(key, largeBytes));
     const open = diskSegments.disk;
@@ -398,21 +400,34 @@ export class Freeing {
     let bytes = Number.POSITIVE_INFINITY;
     await this.#withFile(diskSegments, segment, 'read', async (file) => {
       bytes = await file.size();
+      // Nothing lies past the end of the file.
+      if (!file.disk.remote && !this.#pool.isReadOnly(diskSegments.number))
+        diskSegments.punchesHoles ??= await file.punch(bytes, RECORD_HEADER_BYTES);
     });
     return bytes;
   }
 
   /** See `Storage.segments`. */
   segments(disk: DiskNumber): SegmentUse[] {
+    const diskSegments = this.#pool.segmentsOn(disk);
     const uses: SegmentUse[] = [];
+    const add = (segment: SegmentId, bytes: number, liveBytes: number, liveRecords: number): void => {
+      const freedBytes = bytes - SEGMENT_HEADER_BYTES - liveBytes;
+      const isDead = diskSegments.punchesHoles === false && freedBytes >= bytes * COMPACT_DEAD_SHARE_MIN;
+      uses.push({ disk, segment, bytes, liveBytes, liveRecords, deadBytes: isDead ? freedBytes : 0 });
+    };
     const own = `${disk}/`;
-    for (const [key, { records, bytes, end, scanned }] of this.#sealed) {
-      if (!scanned || !key.startsWith(own)) continue;
-      uses.push({ disk, segment: Number(key.slice(own.length)), bytes: end, liveBytes: bytes, liveRecords: records });
-    }
-    for (const { id, retired, writing, end, liveBytes, liveRecords } of this.#pool.segmentsOn(disk).own.values())
-      if (retired && writing === 0) uses.push({ disk, segment: id, bytes: end, liveBytes, liveRecords });
+    for (const [key, { records, bytes, end, scanned }] of this.#sealed)
+      if (scanned && key.startsWith(own)) add(Number(key.slice(own.length)), end, bytes, records);
+    for (const { id, retired, writing, end, liveBytes, liveRecords } of diskSegments.own.values())
+      if (retired && writing === 0) add(id, end, liveBytes, liveRecords);
     return uses.sort((a, b) => a.segment - b.segment);
+  }
+
+  /** Returns the `deadBytes` of all segments of a disk. */
+  deadBytes(disk: DiskNumber): number {
+    const segments = this.#pool.segmentsOn(disk).punchesHoles === false ? this.segments(disk) : [];
+    return segments.reduce((sum, { deadBytes }) => sum + deadBytes, 0);
   }
 
   /** See `Storage.freeRecord`. */

@@ -47,6 +47,8 @@ export class DiskSegments {
   readonly own = new Map<SegmentId, Segment>();
   /** The segments of `own` that still need a sync or cleanup. There are few, however much has been written. */
   readonly unfinished = new Set<Segment>();
+  /** Whether the disk's file system frees a range of a file. It is undefined until that was tried. */
+  punchesHoles: boolean | undefined;
   readonly #pool: Uuid;
   readonly #nextSegment: () => SegmentId;
   readonly #segments: SegmentOptions;

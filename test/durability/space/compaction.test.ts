@@ -111,6 +111,7 @@ t.test('which segments are worth it', async (test) => {
     bytes,
     liveBytes,
     liveRecords,
+    deadBytes: 0,
   });
   const full = use(1, 1024 * MiB, 1000 * MiB);
   const half = use(2, 1024 * MiB, 500 * MiB);

@@ -12,6 +12,8 @@ export interface Shape {
   readonly durability: 'interval' | 'close';
   /** The capacity of each initial disk. Disks that are added later are scaled from it. */
   readonly capacityMiB?: number;
+  /** The shard size of the largest blobs, if it is not SHARD_BYTES_MAX. */
+  readonly shardKiB?: number;
   /** The size at which a segment takes no more records. */
   readonly segmentKiB?: number;
   /** The disks' file systems cannot punch holes, so they free only entire files. */

@@ -411,8 +411,8 @@ export class World {
         return opened;
       },
       createStorage: async (options) => {
-        const { code, segmentKiB = SEGMENT_KIB } = this.shape;
-        const small = { ...options, segmentBytesMax: segmentKiB * KiB, blobBytesMax: code.k * SHARD_BYTES_MAX };
+        const { code, segmentKiB = SEGMENT_KIB, shardKiB = SHARD_BYTES_MAX / KiB } = this.shape;
+        const small = { ...options, segmentBytesMax: segmentKiB * KiB, blobBytesMax: code.k * shardKiB * KiB };
         const storage = await createStorage(mutation.storageOptions?.(small) ?? small);
         observeBlobs(storage, this);
         return mutation.storage?.(storage, small) ?? storage;

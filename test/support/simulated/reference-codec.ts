@@ -39,7 +39,7 @@ function accumulate(target: Uint8Array, coefficient: number, source: Uint8Array)
   if (coefficient === 0) return;
   const product = new Uint8Array(256);
   for (let value = 0; value < 256; value++) product[value] = multiply(coefficient, value);
-  for (let i = 0; i < target.length; i++) target[i] = at(target, i) ^ at(product, at(source, i));
+  for (let i = 0; i < target.length; i++) target[i] = (target[i] ?? 0) ^ (product[source[i] ?? 0] ?? 0);
 }
 
 /** Inverts a k × k matrix by Gauss-Jordan elimination. Any k rows of the encoding matrix are invertible. */
@@ -92,7 +92,7 @@ export function reconstructShard(k: number, good: ReadonlyMap<number, Uint8Array
   return out;
 }
 
-const crcTable = Uint32Array.from({ length: 256 }, (_, i) => {
+const crcTable = Int32Array.from({ length: 256 }, (_, i) => {
   let crc = i;
   for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0x82f63b78 : crc >>> 1;
   return crc;
@@ -100,7 +100,8 @@ const crcTable = Uint32Array.from({ length: 256 }, (_, i) => {
 
 /** CRC32C (Castagnoli) without inversion before or after, as ISA-L's crc32_iscsi; chainable: crc(ab, s) = crc(b, crc(a, s)). */
 export function crc32c(bytes: Uint8Array, seed = 0): number {
-  let crc = seed;
-  for (const byte of bytes) crc = must(crcTable[(crc ^ byte) & 0xff], 'index is a byte') ^ (crc >>> 8);
+  let crc = seed | 0;
+  // An iterator would take most of the time of the simulation's ageing test.
+  for (let i = 0; i < bytes.length; i++) crc = (crcTable[(crc ^ (bytes[i] ?? 0)) & 0xff] ?? 0) ^ (crc >>> 8);
   return crc >>> 0;
 }

@@ -1,0 +1,93 @@
+/**
+ * Measures what it costs to keep a pool full. Each workload of the ageing test runs alone on a 4+2 pool, until it has written the pool's
+ * capacity once to age it and once to be measured. The image also runs in a pool with plenty of room, and is read before and after.
+ */
+import { createReadStream } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { basename } from 'node:path';
+import { parseArgs } from 'node:util';
+import { MiB } from '../../src/base/limits.js';
+import { AgeingHistory } from '../support/ageing/history.js';
+import { mountedDrive } from '../support/ageing/mounted-drive.js';
+import { type WorkloadName, WORKLOADS } from '../support/ageing/workloads.js';
+import { TestPool } from '../support/pool.js';
+import { S3Pool } from '../support/s3-pool.js';
+import { markdownTable } from './reports/markdown.js';
+
+const { values } = parseArgs({
+  options: { 'disk-mib': { type: 'string', default: '256' }, only: { type: 'string' }, fills: { type: 'string', default: '50,90' } },
+});
+const DISKS = 6;
+const SECTOR_BYTES = 512;
+/** The field of /sys/block/DEVICE/stat that counts the written sectors. */
+const WRITTEN_SECTORS = 6;
+/** The pool in which an image has plenty of room is this many times as large. */
+const ROOMY = 10;
+
+interface Run {
+  readonly workload: WorkloadName;
+  readonly fill: number;
+  readonly diskBytes: number;
+  /** The data that is written in each of the two phases. By default it is the capacity. */
+  readonly phaseBytes?: number;
+}
+
+async function diskWrittenBytes({ loops }: TestPool): Promise<number> {
+  await TestPool.dropCaches();
+  const lines = await Promise.all(loops.map((loop) => readFile(`/sys/block/${basename(loop)}/stat`, 'utf8')));
+  return lines.reduce((sum, line) => sum + SECTOR_BYTES * Number(line.trim().split(/\s+/)[WRITTEN_SECTORS]), 0);
+}
+
+/** Returns the rate of reading the image from the disks, in MiB/s. */
+async function readRate(pool: TestPool): Promise<number> {
+  await TestPool.dropCaches();
+  const startMs = performance.now();
+  let bytes = 0;
+  for await (const piece of createReadStream(pool.at('image'), { highWaterMark: MiB })) bytes += (piece as Buffer).length;
+  return bytes / MiB / ((performance.now() - startMs) / 1000);
+}
+
+async function measure({ workload, fill, diskBytes, phaseBytes }: Run): Promise<{ row: string[]; capacityBytes: number }> {
+  const teardowns: (() => Promise<void> | void)[] = [];
+  try {
+    const s3 = await S3Pool.create({ teardown: (action) => teardowns.push(action) }, { disks: DISKS, loopBytes: diskBytes });
+    const { pool } = s3;
+    const drive = await mountedDrive(s3);
+    const capacityBytes = (await s3.status()).usable_bytes;
+    const options = { seed: 1, capacityBytes, fill, shares: { [workload]: 1 }, takesSnapshots: false, stepBytes: 4 * MiB };
+    const history = new AgeingHistory(drive, options);
+    const write = async (): Promise<number> => {
+      const fromBytes = history.model.writtenBytes;
+      while (history.model.writtenBytes < fromBytes + (phaseBytes ?? capacityBytes)) await history.step();
+      return history.model.writtenBytes - fromBytes;
+    };
+    await history.begin();
+    const newRate = workload === 'image' ? await readRate(pool) : undefined;
+    await write();
+    const diskBytesBefore = await diskWrittenBytes(pool);
+    const startMs = performance.now();
+    const bytes = await write();
+    const rate = bytes / MiB / ((performance.now() - startMs) / 1000);
+    const amplification = ((await diskWrittenBytes(pool)) - diskBytesBefore) / bytes;
+    const reads = newRate === undefined ? ['', ''] : [newRate.toFixed(0), (await readRate(pool)).toFixed(0)];
+    await history.verify();
+    return { row: [workload, `${(100 * history.fill).toFixed(0)} %`, amplification.toFixed(1), rate.toFixed(1), ...reads], capacityBytes };
+  } finally {
+    for (const action of teardowns.reverse()) await action();
+  }
+}
+
+const diskBytes = Number(values['disk-mib']) * MiB;
+const rows: string[][] = [];
+for (const workload of (values.only?.split(',') ?? Object.keys(WORKLOADS)) as WorkloadName[]) {
+  let phaseBytes = 0;
+  for (const percent of values.fills.split(',')) {
+    const { row, capacityBytes } = await measure({ workload, fill: Number(percent) / 100, diskBytes });
+    process.stderr.write(`${row.join('  ')}\n`);
+    rows.push(row);
+    phaseBytes = capacityBytes;
+  }
+  if (workload === 'image') rows.push((await measure({ workload, fill: 0.9 / ROOMY, diskBytes: ROOMY * diskBytes, phaseBytes })).row);
+}
+const header = ['workload', 'full', 'disk bytes for each byte', 'written, MiB/s', 'read when new, MiB/s', 'read when aged, MiB/s'];
+process.stdout.write(`${markdownTable(header, rows)}\n`);

@@ -1,0 +1,96 @@
+/** Tests that a write waits for the repacker, and fails only if the data in use fills the pool (I18). */
+import t from 'tap';
+import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
+import { KiB } from '../../../src/base/limits.js';
+import { Collector } from '../../../src/durability/space/collector.js';
+import { checkRows } from '../check.js';
+import { codeOf, contentOf, countScanned, O_RDWR, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../fixture.js';
+import { MemoryStorage } from '../memory-storage.js';
+
+const BLOB = 256 * KiB;
+const PIECE = 16 * KiB;
+
+async function poolOf(test: Test, blobs: number): Promise<Pool> {
+  const storage = new MemoryStorage(BLOB);
+  storage.capacityBytes = blobs * BLOB;
+  storage.reserveBytes = BLOB;
+  const pool = await openPool(test, { storage, settings: { writeBackBytesMax: 64 * BLOB } });
+  const collector = new Collector({ ...pool, clock: systemClock, log: () => undefined });
+  pool.namespace.space.reclaimer = () => collector.reclaim();
+  return pool;
+}
+
+/** Overwrites pieces of a file at random. */
+async function overwrite({ namespace }: Pool, ino: number, content: Buffer, pieces: number, flushEvery: number): Promise<void> {
+  const random = seededRandom(1);
+  const handle = await namespace.open(ino, O_RDWR, root);
+  for (let count = 1; count <= pieces; count++) {
+    const offset = PIECE * random.below(content.length / PIECE);
+    const data = pattern(PIECE, count);
+    data.copy(content, offset);
+    await namespace.write(ino, handle, offset, data, root);
+    if (count % flushEvery === 0 || count === pieces) await namespace.flush(ino, handle);
+  }
+  await namespace.release(ino, handle);
+}
+
+/** Punches this many pieces out of each blob of a new file. */
+async function punched({ namespace }: Pool, name: string, pieces: readonly number[]): Promise<void> {
+  const ino = await writeFile(namespace, ROOT, name, pattern(pieces.length * BLOB, 1));
+  const handle = await namespace.open(ino, O_RDWR, root);
+  for (const [blob, count] of pieces.entries())
+    if (count > 0) await namespace.allocate(ino, handle, blob * BLOB, count * PIECE, { keepSize: true, punch: true, zero: false }, root);
+  await namespace.release(ino, handle);
+}
+
+for (const flushEvery of [8, Infinity])
+  t.test(`an image that takes 85 % of a pool is overwritten, ${flushEvery < Infinity ? 'with' : 'without'} flushes`, async (t) => {
+    const pool = await poolOf(t, 20);
+    const content = pattern(17 * BLOB, 1);
+    const ino = await writeFile(pool.namespace, ROOT, 'image', content);
+    await overwrite(pool, ino, content, 400, flushEvery);
+    t.ok((await contentOf(pool.namespace, ino)).equals(content));
+    await checkRows(pool.index);
+  });
+
+t.test('the emptiest blob goes first, and finding it reads no other extents', async (t) => {
+  const pool = await poolOf(t, 400);
+  await punched(pool, 'whole', new Array<number>(300).fill(0));
+  await punched(pool, 'holes', [2, 6, 4]);
+  const scanned = countScanned(pool.working);
+  const copied: number[] = [];
+  await pool.namespace.repacker.repackAll(async ({ bytes }) => void copied.push(bytes / PIECE));
+  t.same(copied, [10, 12, 14]);
+  t.ok(scanned.rows < 100, `${scanned.rows} rows were read`);
+});
+
+t.test('a request that cannot fit is refused without moving data, and df counts what can be reclaimed', async (t) => {
+  const pool = await poolOf(t, 10);
+  const { namespace, storage } = pool;
+  await punched(pool, 'holes', new Array<number>(10).fill(4));
+  const { blocksAvailable, blockBytes } = await namespace.statfs();
+  t.equal(Math.round((blocksAvailable * blockBytes) / (BLOB / 2)), 5, 'two and a half blobs are free');
+  const { stores } = storage;
+  const bucket = await namespace.objects.buckets.create({ name: 'bucket', owner: 'ann', creator: { uid: 0, gid: 0 } });
+  const moved = storage.stores;
+  t.ok(moved > stores, 'a new name has needed room');
+  t.equal(await codeOf(() => namespace.objects.draft(bucket, 'key', 4 * BLOB)), 'ENOSPC');
+  t.ok(storage.stores - moved <= 3, 'only the task that keeps space free has worked');
+  await writeFile(namespace, ROOT, 'fits', pattern(2 * BLOB, 2));
+  await checkRows(pool.index);
+});
+
+t.test('with disks offline, blobs are repacked only for a write that needs their space', async (t) => {
+  const pool = await poolOf(t, 10);
+  const { namespace, storage } = pool;
+  await punched(pool, 'holes', new Array<number>(9).fill(4));
+  storage.lacking = true;
+  storage.missing = [0, 1];
+  t.same(await namespace.repacker.repackAll(async () => undefined), {
+    blobs: 0,
+    obstacles: ['disks are offline, so new blobs would lack shards'],
+  });
+  const ino = await writeFile(namespace, ROOT, 'new', pattern(2 * BLOB, 2));
+  t.ok((await contentOf(namespace, ino)).equals(pattern(2 * BLOB, 2)));
+  await checkRows(pool.index);
+});

@@ -1,0 +1,86 @@
+/** Runs the ageing test (../support/ageing/lifetime.ts) on a simulated pool. OSTRAKA_SEEDS=FIRST-LAST chooses other histories. */
+import t from 'tap';
+import type { ControlRequest } from '../../src/admin/operations.js';
+import { must } from '../../src/base/assert.js';
+import { DAY_MS, DAY_SECONDS, GiB } from '../../src/base/limits.js';
+import { check } from '../../src/durability/check/check.js';
+import { reportSpace } from '../../src/monitoring/status/space-status.js';
+import { PACK_IDLE_MS } from '../../src/namespace/limits.js';
+import { scrubSchedule } from '../../src/pool/jobs/scrub-schedule.js';
+import type { Pool } from '../../src/pool/pool.js';
+import { segmentPath } from '../../src/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
+import { ask } from '../admin/ask.js';
+import { liveALifetime, type Machine } from '../support/ageing/lifetime.js';
+import { byTier } from '../support/tier.js';
+import { simulatedDrive } from './ageing-drive.js';
+import { badShards, locationsIn } from './oracle.js';
+import type { Rows } from './world/replicas.js';
+import { World } from './world/world.js';
+
+const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? byTier('1', '1-3')).split('-').map(Number);
+const DISKS = 6;
+/** The data disks are too small for a log, so the first three disks only vote. */
+const VOTERS = 3;
+const MINUTE_MS = 60_000;
+const SCRUB_DAYS = 7;
+const ROTTEN_BLOBS = 8;
+
+const numberOf = (disk: number): number => VOTERS + 1 + disk;
+
+async function machineOf(world: World, pool: Pool): Promise<Machine> {
+  const { namespace } = pool;
+  const clock = world.clockOf(pool);
+  const rows = (): Rows => must(world.process?.working, 'the pool is open').rows();
+  const request = (asked: ControlRequest): Promise<unknown> => ask(pool, asked, { clock, checkNewDisk: async () => [] });
+  await request({ verb: 'class-group', group: 'data', disks: Array.from({ length: DISKS }, (_, disk) => String(numberOf(disk))) });
+  await request({ verb: 'class-define', name: 'STANDARD', disks: 'data' });
+  namespace.tasks.add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => ({ scrubIntervalMs: SCRUB_DAYS * DAY_MS }) })).start();
+  return {
+    drive: await simulatedDrive(namespace),
+    disks: DISKS,
+    async space() {
+      await namespace.meter.catchUp();
+      const capacity = await namespace.space.capacity();
+      return { usableBytes: capacity.usableBytes, use: await reportSpace(namespace, capacity) };
+    },
+    indexSize: async () => rows().size,
+    killDisk: async (disk) => world.machine.vanish(world.medium(numberOf(disk))),
+    async rotSectors(disk) {
+      const places = locationsIn(rows(), 'b').flatMap(({ shards }) => shards.filter((place) => place.disk === numberOf(disk)));
+      for (let count = 0; count < ROTTEN_BLOBS; count++) {
+        const { segment, offset } = must(places[world.random.below(places.length)], 'the disk has shards');
+        world.medium(numberOf(disk)).flip(segmentPath(segment), offset + RECORD_HEADER_BYTES + world.random.below(4096));
+      }
+      // The next scrub is due.
+      world.time.shiftSeconds += SCRUB_DAYS * DAY_SECONDS;
+    },
+    async repaired() {
+      for (let minutes = 0; badShards(world, rows()).length > 0 || pool.jobs.isActive('scrub'); minutes++) {
+        if (minutes === 30) throw new Error(`shards stay bad: ${JSON.stringify(badShards(world, rows())[0])}${world.describe()}`);
+        await clock.sleep(MINUTE_MS);
+      }
+    },
+    // The packer needs a pause for little data. On disks of this size, a few megabytes in the index would fill its backups' room.
+    pause: () => clock.sleep(PACK_IDLE_MS + 600),
+  };
+}
+
+for (let seed = first; seed <= last; seed++)
+  t.test(`a pool that is nearly full and never idle, seed ${seed}`, async (t) => {
+    const shape = { disks: VOTERS + DISKS, code: { k: 2, m: 1 }, capacityMiB: 8, shardKiB: 512, rebuildAfterMs: MINUTE_MS };
+    // Even seeds answer each call of the index at once, which is several times faster.
+    const world = new World({ ...shape, durability: 'interval' }, 2 * seed);
+    await world.create();
+    for (let voter = 1; voter <= VOTERS; voter++) world.medium(voter).capacityBytes = GiB;
+    const pool = await world.start();
+    const live = async (): Promise<void> => {
+      await liveALifetime(t, await machineOf(world, pool), seed);
+      t.same((await check({ index: pool.index, clock: world.clockOf(pool) })).findings, []);
+    };
+    await world.within(live(), DAY_MS, 'the history').catch((error: unknown) => {
+      t.comment(world.describe());
+      throw error;
+    });
+    await world.stop();
+  });
