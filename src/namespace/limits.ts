@@ -110,6 +110,8 @@ export const FREE_SHARE_OF_UNUSED = 0.25;
 /** It compares the free space with that target this soon after a change, and at this interval, because other programs use space too. */
 export const RECLAIM_DELAY_MS = 200;
 export const RECLAIM_POLL_MS = 60_000;
+/** After it has examined the sparse blobs in vain, it does not do so again for this long. */
+export const RECLAIM_REST_MS = 5000;
 /** A batch of rewrites takes this many times as long as the index backup that frees its old blobs, if there is room for that. */
 export const RELEASE_TIME_FACTOR = 2;
 /** The meter starts this long after a change, so that a blob that changes often is measured once. It takes this share of the time. */

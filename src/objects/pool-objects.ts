@@ -1,4 +1,5 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
+import type { StoreSpace } from '../base/data/store-space.js';
 import type { Cancel, Clock, Random } from '../base/async/clock.js';
 import { UseCounts } from '../base/data/use-counts.js';
 import { refuse } from '../base/errors.js';
@@ -7,6 +8,7 @@ import { classOf, withClass } from '../index/schema/class-rows.js';
 import { changedInode, type InodeRow } from '../index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../index/schema/object-rows.js';
 import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../namespace/api/access-settings.js';
+import type { Space } from '../namespace/content/space.js';
 import type { Storage } from '../storage/api/storage.js';
 import { AccountStore, type AccountStoreOptions } from './accounts/account-store.js';
 import { lockOf } from '../namespace/api/locks.js';
@@ -41,6 +43,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
   Omit<OpenObjectOptions, 'fullPieces'> &
   Omit<ObjectChangesOptions, 'now'> & {
     readonly storage: Storage;
+    readonly space: Pick<Space, 'storeSpace'>;
     readonly uploadMemoryBytes: number;
     readonly clock: Clock;
     readonly random: Random;
@@ -108,6 +111,10 @@ export class PoolObjects implements api.ObjectStore {
 
   get hasMirrors(): boolean {
     return this.#options.metadataStore.mirrors.size > 0;
+  }
+
+  space(): Promise<StoreSpace> {
+    return this.#options.space.storeSpace();
   }
 
   watch(what: 'commits' | 'settings', changed: () => void): Cancel {

@@ -48,7 +48,7 @@ export async function simulatedDrive(namespace: PoolNamespace): Promise<Drive> {
       namespace.forget(ino, 1);
     },
     async rename(from, to) {
-      await namespace.rename(...(await placeOf(from)), ...(await placeOf(to)), {});
+      await namespace.rename(...(await placeOf(from)), ...(await placeOf(to)), { noReplace: false, exchange: false });
     },
     unlink: async (path) => namespace.unlink(...(await placeOf(path))),
     read: async (path, snapshot) => (snapshot === undefined ? contentOf(namespace, await inoOf(path)) : readSnapshot(path, snapshot)),

@@ -164,6 +164,7 @@ export function wholeStore(context: RangeContext): api.ObjectStore {
     watch: (what, changed) => own.watch(what, changed),
     settled: () => own.settled(),
     checkWritable: () => own.checkWritable(),
+    space: () => own.space(),
     isInMirror: (bucket, key) => own.isInMirror(bucket, key),
     head: (bucket, key, version) =>
       router.at(

@@ -1,4 +1,5 @@
 /** The interface of a flat store of objects, on which `object-disk.ts` builds a disk. An S3 bucket and a range of etcd keys implement it. */
+import type { StoreSpace } from '../../base/data/store-space.js';
 import type { OperatingError } from '../../base/errors.js';
 
 export interface ListedObject {
@@ -40,6 +41,8 @@ export interface ObjectClient {
   readonly address: string;
   /** The most bytes that the pool may keep in the store. Without it, the store never counts as full. */
   readonly capacityBytes?: number | undefined;
+  /** Asks a host's store for its space. Resolves with undefined for any other store, and for that of an earlier release. */
+  space?(): Promise<StoreSpace | undefined>;
   /**
    * Creates an object, which is durable when this resolves. An attempt that timed out may still arrive later, so a caller must never write
    * two different contents under one key.

@@ -117,10 +117,12 @@ export class ObjectDirectory implements OpenDirectory {
     });
   }
 
-  /** A store without a nominal size always has the same free space. */
+  /** A store that has no nominal size and reports none always has the same free space. */
   async capacity(): Promise<Capacity> {
     const extents = this.catalog.contents.files.flatMap((file) => file.extents);
     const usedBytes = extents.reduce((sum, { bytes }) => sum + bytes, await this.#segments.usedBytes());
+    const reported = this.#capacityBytes === undefined ? await this.store.space() : undefined;
+    if (reported !== undefined) return reported;
     const totalBytes = this.#capacityBytes ?? usedBytes + STORE_FREE_BYTES;
     return { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes) };
   }

@@ -1,7 +1,8 @@
 /** One open connection to a store. It counts traffic and errors, walks paged listings, and fails all calls once it has ended. */
 import type { Clock } from '../../base/async/clock.js';
+import type { StoreSpace } from '../../base/data/store-space.js';
 import { noTraffic, type Transfers } from '../../base/data/traffic.js';
-import { asOperatingError, OperatingError, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
 import type { ListedPage, ListOptions, ObjectClient } from './object-client.js';
 
@@ -13,6 +14,7 @@ export class Store {
   /** Rejects a call in flight. The callers of the disk bound their number. */
   readonly #running = new Set<(error: OperatingError) => void>();
   #ended: OperatingError | undefined;
+  #space: StoreSpace | undefined;
 
   constructor(
     client: ObjectClient,
@@ -36,6 +38,12 @@ export class Store {
 
   async harmfulSetting(): Promise<OperatingError | undefined> {
     return this.#client.harmfulSetting?.();
+  }
+
+  /** Returns the space that the store has last reported, if any. The probes decide whether a store that does not answer is offline. */
+  async space(): Promise<StoreSpace | undefined> {
+    this.#space = (await this.#client.space?.().catch(ignoreFailure)) ?? this.#space;
+    return this.#space;
   }
 
   checkUsable(): void {

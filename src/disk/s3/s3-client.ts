@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import { DeleteObjectCommand, DeleteObjectsCommand, GetObjectCommand, ListObjectsV2Command, S3Client } from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { lengthOf } from '../../base/data/bytes.js';
+import type { StoreSpace } from '../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { createAgents } from '../../base/net/agents.js';
 import type { ListedPage, ListOptions } from '../object/object-client.js';
@@ -16,6 +17,7 @@ import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
 import { Requests, type Attempt } from './requests.js';
+import { askSpace } from './space.js';
 import type { Risk, VersionedClient, Versions, WriteOptions } from './versioned-client.js';
 
 /** No object of a disk begins with this, so listing it costs the store little. */
@@ -66,6 +68,7 @@ export class S3ObjectClient implements VersionedClient {
   readonly #requests: Requests;
   readonly #bucket: string;
   readonly #prefix: string;
+  readonly #isHostStore: boolean;
   readonly #writer: ObjectWriter;
   /** It is cleared when the store turns out to lack the call. */
   #hasBatchDelete = true;
@@ -79,6 +82,7 @@ export class S3ObjectClient implements VersionedClient {
     this.capacityBytes = parsed.sizeBytes;
     this.#sdk = createSdkClient(address, parsed, ca, keys);
     this.#bucket = parsed.bucket;
+    this.#isHostStore = parsed.cluster !== undefined;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
     const ping = (abortSignal: AbortSignal): Promise<unknown> =>
       this.#sdk.send(new ListObjectsV2Command({ Bucket: this.#bucket, Prefix: this.#prefix + NO_KEY, MaxKeys: 1 }), { abortSignal });
@@ -89,6 +93,10 @@ export class S3ObjectClient implements VersionedClient {
 
   isAlive(): boolean {
     return this.#requests.isAlive;
+  }
+
+  async space(): Promise<StoreSpace | undefined> {
+    return this.#isHostStore ? this.#requests.run(({ signal }) => askSpace(this.#sdk, this.#bucket, signal)) : undefined;
   }
 
   harmfulSetting(): Promise<OperatingError | undefined> {

@@ -4,7 +4,7 @@
  * no blobs. Data that users have deleted since is gone, and a recovery names its files; data that was only moved stays (I14). A backup
  * gets its final name only when it is complete and synced.
  */
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { DAY_SECONDS, MiB } from '../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { BACKUP_READ_BYTES } from '../limits.js';
@@ -162,7 +162,7 @@ async function writeCopies(
     let at = 0;
     for await (const piece of pieces) {
       const offset = at;
-      writing = await survivors(writing, abandon, ({ disk, file }) => attempt(disk, () => file.write(offset, [piece]).then(() => true)));
+      writing = await survivors(writing, abandon, (each) => attempt(each.disk, () => writePiece(each, offset, piece)));
       at += piece.length;
     }
   } catch (error) {
@@ -177,6 +177,18 @@ async function writeCopies(
       hint: 'The log shows the error for each disk.',
     });
   return writing.map(({ disk }) => disk);
+}
+
+/** A full disk releases its reserve file, and the write is tried once more. */
+async function writePiece({ disk, file }: Writing, offset: number, piece: Uint8Array): Promise<true> {
+  try {
+    await file.write(offset, [piece]);
+  } catch (thrown) {
+    if (!isErrno(thrown, 'ENOSPC') || disk.onFull === undefined) throw thrown;
+    await disk.onFull();
+    await file.write(offset, [piece]);
+  }
+  return true;
 }
 
 async function survivors(

@@ -12,6 +12,7 @@ import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { BucketRow, DefaultRetention } from '../../index/schema/bucket-rows.js';
 import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
 import type { DirectDraft, DirectReader } from '../../storage/api/direct.js';
+import type { StoreSpace } from '../../base/data/store-space.js';
 import type { DraftSizes } from './draft-sizes.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
@@ -463,6 +464,7 @@ export interface ObjectStore extends DraftSizes {
   checkWritable(): void;
   /** Returns true if the key lies in a mirror, and so cannot be changed. The empty key stands for the bucket. */
   isInMirror(bucket: Bucket, key: string): Promise<boolean>;
+  space(): Promise<StoreSpace>;
   /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;

@@ -5,6 +5,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
 import { attempt } from '../../base/data/bytes.js';
+import type { StoreSpace } from '../../base/data/store-space.js';
 import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
@@ -13,6 +14,7 @@ import { addTotals, decodeSpaceTotalsRow, NO_SPACE, type SpaceTotals } from '../
 import type { PoolCapacity, Storage } from '../../storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
+import { FREE_SHARE_OF_POOL } from '../limits.js';
 import { diskBytesOf } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
 
@@ -104,6 +106,14 @@ export class Space {
     const reclaimableBytes = isReclaimable ? this.userBytesOf(diskBytes, storageClass) : 0;
     const { usableBytes, usableFreeBytes } = capacity;
     return { ...capacity, availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)) };
+  }
+
+  /** Returns the space for a pool that uses this one as a store. When that is short, it must include what that pool has just deleted. */
+  async storeSpace(): Promise<StoreSpace> {
+    await this.refreshIfOld();
+    if (this.blobRoomOf(0) < this.usableBytesOf(0) * FREE_SHARE_OF_POOL) await this.freeDeleted();
+    const { usableBytes, availableBytes } = await this.capacity();
+    return { totalBytes: usableBytes, freeBytes: availableBytes };
   }
 
   /** Returns the user data of a class that this much space on the disks holds. */

@@ -100,9 +100,9 @@ export class PackQueue {
     const storageClass = await classOfExtent(metadataStore, ino, undefined);
     const freeBytes = space.freeBytesOf(storageClass);
     if (freeBytes >= bytes) return true;
-    // The store then waits for the repacker.
+    // The store then waits for the repacker, or uses the room that is reserved for this data in the next index backup.
     const { sparseBytes, keptBytes } = await space.reclaimableOf(storageClass);
-    return space.refusalOf(storageClass) === undefined && freeBytes + sparseBytes + keptBytes >= bytes;
+    return space.refusalOf(storageClass) === undefined && freeBytes + sparseBytes + keptBytes + metadataStore.unpackedBytes >= bytes;
   }
 
   /** Skips a small file that is about to be rewritten. A large file is not skipped, because a database is always about to change. */

@@ -8,11 +8,14 @@
  */
 import type { CoreParts } from '../inodes/core-parts.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
+import { lengthOf } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
+import { isErrno } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { type BlobExtent, encodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey, packableKey, parseExtentKey } from '../../index/schema/tables.js';
+import type { StoredBlob } from '../../storage/api/storage.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { classOfExtent } from './extent-class.js';
 import { countInline, deleteExtentRow, putExtentRow } from '../content/extent-rows.js';
@@ -54,7 +57,7 @@ interface Piece {
 
 export interface PackStoreOptions extends Pick<
   CoreParts,
-  'metadataStore' | 'writer' | 'kept' | 'activeInodes' | 'clock' | 'epoch' | 'newWriteBackId'
+  'metadataStore' | 'writer' | 'space' | 'kept' | 'activeInodes' | 'clock' | 'epoch' | 'newWriteBackId'
 > {
   /** Called when an extent of this inode that was found in the index has been packed. */
   readonly onPacked: (ino: number) => void;
@@ -97,10 +100,7 @@ export class PackStore {
 
   async #store(extents: readonly Packed[], storageClass: number, { settled, mayLack = false }: PackOptions): Promise<boolean> {
     const { metadataStore, writer, epoch, clock } = this.#options;
-    const stored = await writer.gather(
-      extents.map(({ data }) => data),
-      storageClass,
-    );
+    const stored = await this.#gather(extents, storageClass);
     if (!mayLack && stored.missing.length > 0) {
       await writer.abandon(stored);
       return false;
@@ -125,6 +125,21 @@ export class PackStore {
     await settled?.();
     await metadataStore.change((change) => dropStagedBlobs(change, writeBackId));
     return true;
+  }
+
+  /** The disks keep room for unpacked data in the next index backup. Packing releases more of it than it takes, so it may use the reserve. */
+  async #gather(extents: readonly Packed[], storageClass: number): Promise<StoredBlob> {
+    const { metadataStore, writer, space } = this.#options;
+    const parts = extents.map(({ data }) => data);
+    const bytes = lengthOf(parts);
+    const isReservedFor = bytes <= metadataStore.unpackedBytes && extents.every(({ from }) => from === undefined);
+    if (isReservedFor && space.blobRoomOf(storageClass) < bytes)
+      try {
+        return await writer.gatherIntoReserve(parts, storageClass);
+      } catch (thrown) {
+        if (!isErrno(thrown, 'ENOSPC')) throw thrown;
+      }
+    return writer.gather(parts, storageClass);
   }
 
   /** Runs one step. `before` is the last piece of the previous step, and the result is the last piece of this one. */

@@ -21,6 +21,7 @@ import {
   FREE_SHARE_OF_UNUSED,
   RECLAIM_DELAY_MS,
   RECLAIM_POLL_MS,
+  RECLAIM_REST_MS,
   RELEASE_TIME_FACTOR,
   REPACK_RANKS,
   SHARED_MEASURE_INTERVAL_MS,
@@ -38,6 +39,8 @@ export type AfterGroup = (group: Group) => Promise<void>;
 class Run {
   /** The old blobs whose extents have moved. */
   blobs = 0;
+  /** More was wanted than could be repacked. */
+  isExhausted = false;
   /** Why sparse blobs were left as they are. */
   readonly obstacles = new Set<string>();
 
@@ -60,6 +63,7 @@ export class Repacker {
   /** The gain on the disks and the time of the rewrites since the last release. */
   #batch = { gainBytes: 0, ms: 0 };
   #releaseMs = 0;
+  #restUntilMs = -Infinity;
   #sharedMeasuredMs: number;
 
   constructor(options: RepackerOptions) {
@@ -128,20 +132,24 @@ export class Repacker {
 
   /** The step of the task. It leaves half of the time to other work, unless writes will soon have to wait. */
   async #keepFree(): Promise<void> {
-    const { space, clock } = this.#options;
+    const { space, storage, clock } = this.#options;
+    if (clock.monotonicMs() < this.#restUntilMs) return;
+    const run = new Run();
     for (const storageClass of await space.sparseClasses()) {
+      if (!storage.storesInFullAs(storageClass)) continue;
       let sinceMs = clock.monotonicMs();
       const isShort = async (): Promise<boolean> => {
         const { freeBytes, keptBytes, targetBytes } = await this.#roomOf(storageClass);
         return freeBytes + keptBytes < targetBytes;
       };
-      await this.#repackWhile(new Run(), storageClass, isShort, async () => {
+      await this.#repackWhile(run, storageClass, isShort, async () => {
         const { freeBytes, targetBytes } = await this.#roomOf(storageClass);
         if (freeBytes > targetBytes / 2) await clock.sleep(clock.monotonicMs() - sinceMs);
         else if (freeBytes < targetBytes / 4 && this.#isBatchComplete) await this.#release();
         sinceMs = clock.monotonicMs();
       });
     }
+    if (run.blobs === 0 && run.isExhausted) this.#restUntilMs = clock.monotonicMs() + RECLAIM_REST_MS;
   }
 
   /** The more of the unused space is left in the blobs, the less has to be copied for each byte that is gained. */
@@ -211,6 +219,7 @@ export class Repacker {
     const { stopped, clock } = this.#options;
     while (!stopped() && (await isWanted())) {
       const group = await this.#repackNext(run, storageClass);
+      run.isExhausted ||= group === undefined;
       if (group === undefined) return;
       await after?.(group);
       await clock.yield();

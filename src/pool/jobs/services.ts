@@ -287,6 +287,9 @@ export class Services {
 
   /** Stops after the steps in progress. The next daemon resumes the jobs. */
   async stop(): Promise<void> {
+    const { namespace, index } = this.#options;
+    // In a full pool, the last commits may need the collector and an index backup. Closing the namespace reports their failure.
+    if (namespace.status().dirtyBytes > 0 && index.writable) await namespace.syncAll().catch(ignoreFailure);
     this.#stopped = true;
     await Promise.all([this.#options.jobs.stop(), this.#tasks.stop(), this.renewal.stop()]);
     await this.#collector.stop();

@@ -142,6 +142,12 @@ export class Space {
     return this.#known.get(disk)?.totalBytes ?? 0;
   }
 
+  /** Returns the space that new blobs may still take on a disk. */
+  roomBytes(disk: DiskNumber): number {
+    const known = this.#known.get(disk);
+    return known === undefined ? 0 : Math.max(0, known.freeBytes - this.#unusedBytes(known, 1));
+  }
+
   /** Accounts for a record that was placed (positive `bytes`) or freed (negative). */
   take(disk: DiskNumber, bytes: number): void {
     const known = this.#known.get(disk);

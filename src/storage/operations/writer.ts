@@ -275,7 +275,7 @@ export class Writer {
       const object = diskSegments.disk;
       const take = async (): Promise<void> => {
         try {
-          const place = await diskSegments.take(size, space.totalBytes(disk));
+          const place = await diskSegments.take(size, space.totalBytes(disk), space.roomBytes(disk));
           // The write has stopped waiting for this disk.
           if (givenUp.has(disk)) return this.#abandon(place, size);
           space.take(disk, size);

@@ -117,15 +117,16 @@ export class DiskSegments {
   /**
    * Takes the space for a record at the end of the current segment.
    * @param diskBytes the size of the disk
+   * @param aheadBytesMax limits preallocation, so that it leaves the disk's reserve to the log and to index backups
    * @throws OperatingError ENOSPC; ENODEV if the disk is offline; any error of creating or extending the file
    */
-  async take(bytes: number, diskBytes: number): Promise<Place> {
+  async take(bytes: number, diskBytes: number, aheadBytesMax = Infinity): Promise<Place> {
     for (let growths = 0; ; growths++) {
       const segment = this.#current;
       const offset = segment?.trusted ? segment.take(bytes) : undefined;
       if (segment && offset !== undefined) return { segment, offset };
       assert(growths < GROWTHS_MAX, `no space on disk ${this.number} after ${growths} growths`);
-      this.#growing ??= this.#startGrowing(bytes, diskBytes);
+      this.#growing ??= this.#startGrowing(bytes, diskBytes, aheadBytesMax);
       await this.#growing;
     }
   }
@@ -144,14 +145,14 @@ export class DiskSegments {
     await segment.closeIfDone();
   }
 
-  #startGrowing(bytes: number, diskBytes: number): Promise<void> {
-    const growing = this.#grow(bytes, diskBytes).finally(() => {
+  #startGrowing(bytes: number, diskBytes: number, aheadBytesMax: number): Promise<void> {
+    const growing = this.#grow(bytes, diskBytes, aheadBytesMax).finally(() => {
       if (this.#growing === growing) this.#growing = undefined;
     });
     return growing;
   }
 
-  async #grow(bytes: number, diskBytes: number): Promise<void> {
+  async #grow(bytes: number, diskBytes: number, aheadBytesMax: number): Promise<void> {
     const disk = this.#disk;
     if (!disk) throw this.#gone();
     let segment = this.#current;
@@ -175,7 +176,7 @@ export class DiskSegments {
       this.#current = segment;
     }
     try {
-      await segment.extend(bytes, diskBytes);
+      await segment.extend(bytes, diskBytes, aheadBytesMax);
     } catch (thrown) {
       crashOnBug(thrown);
       // If a sync failed in the meantime, it reports the disk's error, and the next attempt creates another segment.

@@ -153,11 +153,13 @@ export class Segment {
   /**
    * Preallocates at least `bytes` more. Calls must not overlap.
    * @param diskBytes the size of the disk; a small disk is allocated in smaller steps
+   * @param aheadBytesMax no more than this, or than `bytes`, is allocated
    * @throws OperatingError ENOSPC
    */
-  async extend(bytes: number, diskBytes: number): Promise<void> {
+  async extend(bytes: number, diskBytes: number, aheadBytesMax = Infinity): Promise<void> {
     // Grows with the segment, so that a pool that stores little takes little.
-    const step = Math.min(SEGMENT_PREALLOCATE_BYTES, diskBytes / 64, Math.max(4 * MiB, this.#end), this.#bytesMax - this.#end);
+    const usualBytes = Math.min(SEGMENT_PREALLOCATE_BYTES, diskBytes / 64, Math.max(4 * MiB, this.#end));
+    const step = Math.min(usualBytes, aheadBytesMax, this.#bytesMax - this.#end);
     const blocks = Math.ceil(Math.max(bytes, step) / SHARD_ALIGN_BYTES);
     this.#extending = true;
     try {

@@ -52,11 +52,14 @@ export class AgeingHistory implements Scene {
     return this.model.usedBytes / this.capacityBytes;
   }
 
-  /** Fills the pool. */
-  async begin(): Promise<void> {
+  /** Fills the pool. @param pause is called after each step */
+  async begin(pause?: () => Promise<void>): Promise<void> {
     const bytes = this.capacityBytes * this.options.fill;
     for (const { workload, share } of this.#workloads) await workload.begin(bytes * share);
-    while (this.model.usedBytes < bytes - 4 * this.stepBytes) await this.#pick(this.#workloads).workload.step();
+    while (this.model.usedBytes < bytes - 4 * this.stepBytes) {
+      await pause?.();
+      await this.#pick(this.#workloads).workload.step();
+    }
   }
 
   #pick<T>(some: readonly T[]): T {

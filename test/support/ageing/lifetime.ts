@@ -46,7 +46,7 @@ export async function liveALifetime(t: Test, machine: Machine, seed: number): Pr
     t.comment(`the model has ${model.usedBytes} of ${history.capacityBytes} bytes; ${JSON.stringify(await machine.space())}`);
     throw error;
   };
-  await history.begin().catch(explain);
+  await history.begin(() => machine.pause()).catch(explain);
   const fills: number[] = [];
   const indexSizes: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {

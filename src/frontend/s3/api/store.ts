@@ -45,7 +45,10 @@ export interface ServedOutbox extends Pick<Outbox, 'enable' | 'replicationStatus
   setRules(bucket: store.Bucket, change: () => Partial<BucketRules>): Promise<BucketRules>;
 }
 
-export interface ServedStore extends Pick<store.ObjectStore, 'classes' | 'settled' | 'isInMirror' | 'head' | 'list' | 'updateMetadata'> {
+export interface ServedStore extends Pick<
+  store.ObjectStore,
+  'classes' | 'settled' | 'isInMirror' | 'space' | 'head' | 'list' | 'updateMetadata'
+> {
   readonly accounts: ServedAccounts;
   readonly buckets: Omit<store.Buckets, 'setOwner'>;
   readonly uploads: ServedUploads;

@@ -1,4 +1,5 @@
 /** Creates, describes, lists and deletes buckets. */
+import { formatStoreSpace, SPACE_HEADER } from '../../../base/data/store-space.js';
 import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import { ObjectError, type Bucket } from '../../../namespace/api/object-store.js';
 import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
@@ -142,8 +143,13 @@ export async function deleteBucket(call: BucketCall): Promise<S3Response> {
   return { status: 204 };
 }
 
-export function headBucket({ region }: BucketCall): S3Response {
-  return { headers: { 'x-amz-bucket-region': region } };
+export async function headBucket(call: BucketCall): Promise<S3Response> {
+  const { region, request, store, bucket } = call;
+  const headers = { 'x-amz-bucket-region': region };
+  if (!request.headers.has(SPACE_HEADER)) return { headers };
+  // The size of the pool is not for everybody who may list a bucket.
+  demand(call, { action: 's3:GetBucketPolicy', bucket });
+  return { headers: { ...headers, [SPACE_HEADER]: formatStoreSpace(await store.space()) } };
 }
 
 export function getBucketLocation({ region }: BucketCall): S3Response {

@@ -49,6 +49,7 @@ type OnBucket<Method> = Method extends (bucket: store.Bucket, ...rest: infer Res
 export interface StoreCalls {
   settled: () => Promise<void>;
   checkWritable: () => void;
+  space: store.ObjectStore['space'];
   isInMirror: OnBucket<store.ObjectStore['isInMirror']>;
   head: (bucket: BucketName, key: string, version: store.VersionId | undefined) => Promise<store.ObjectInfo | undefined>;
   list: OnBucket<store.ObjectStore['list']>;

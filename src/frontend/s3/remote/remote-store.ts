@@ -133,6 +133,10 @@ export class RemoteStore implements ServedStore {
     return this.#channel.call('checkWritable');
   }
 
+  space(): ReturnType<api.ObjectStore['space']> {
+    return this.#channel.call('space');
+  }
+
   async isInMirror(bucket: api.Bucket, key: string): Promise<boolean> {
     return this.#settings.hasMirrors && this.#channel.call('isInMirror', nameOf(bucket), key);
   }

@@ -245,6 +245,7 @@ export class StoreHost {
     return {
       settled: () => store.settled(),
       checkWritable: () => store.checkWritable(),
+      space: () => store.space(),
       isInMirror: (bucket, key) => store.isInMirror(this.#bucket(bucket), key),
       head: (named, key, version) => this.#onSource(named, (source, bucket) => source.head(bucket, key, version)),
       bySourceId: (named, key, id) => this.#onSource(named, (source, bucket) => source.versions.bySourceId(bucket, key, id)),

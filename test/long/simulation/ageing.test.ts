@@ -1,24 +1,23 @@
-/** Runs the ageing test (../support/ageing/lifetime.ts) on a simulated pool. OSTRAKA_SEEDS=FIRST-LAST chooses other histories. */
+/** Runs the ageing test (../../support/ageing/lifetime.ts) on a simulated pool. OSTRAKA_SEEDS=FIRST-LAST chooses other histories. */
 import t from 'tap';
-import type { ControlRequest } from '../../src/admin/operations.js';
-import { must } from '../../src/base/assert.js';
-import { DAY_MS, DAY_SECONDS, GiB } from '../../src/base/limits.js';
-import { check } from '../../src/durability/check/check.js';
-import { reportSpace } from '../../src/monitoring/status/space-status.js';
-import { PACK_IDLE_MS } from '../../src/namespace/limits.js';
-import { scrubSchedule } from '../../src/pool/jobs/scrub-schedule.js';
-import type { Pool } from '../../src/pool/pool.js';
-import { segmentPath } from '../../src/storage/format/segment-format.js';
-import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
-import { ask } from '../admin/ask.js';
-import { liveALifetime, type Machine } from '../support/ageing/lifetime.js';
-import { byTier } from '../support/tier.js';
-import { simulatedDrive } from './ageing-drive.js';
-import { badShards, locationsIn } from './oracle.js';
-import type { Rows } from './world/replicas.js';
-import { World } from './world/world.js';
+import type { ControlRequest } from '../../../src/admin/operations.js';
+import { must } from '../../../src/base/assert.js';
+import { DAY_MS, DAY_SECONDS, GiB } from '../../../src/base/limits.js';
+import { check } from '../../../src/durability/check/check.js';
+import { reportSpace } from '../../../src/monitoring/status/space-status.js';
+import { PACK_IDLE_MS } from '../../../src/namespace/limits.js';
+import { scrubSchedule } from '../../../src/pool/jobs/scrub-schedule.js';
+import type { Pool } from '../../../src/pool/pool.js';
+import { segmentPath } from '../../../src/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
+import { ask } from '../../admin/ask.js';
+import { liveALifetime, type Machine } from '../../support/ageing/lifetime.js';
+import { simulatedDrive } from '../../simulation/ageing-drive.js';
+import { badShards, locationsIn } from '../../simulation/oracle.js';
+import type { Rows } from '../../simulation/world/replicas.js';
+import { World } from '../../simulation/world/world.js';
 
-const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? byTier('1', '1-3')).split('-').map(Number);
+const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? '1').split('-').map(Number);
 const DISKS = 6;
 /** The data disks are too small for a log, so the first three disks only vote. */
 const VOTERS = 3;
@@ -35,6 +34,7 @@ async function machineOf(world: World, pool: Pool): Promise<Machine> {
   const request = (asked: ControlRequest): Promise<unknown> => ask(pool, asked, { clock, checkNewDisk: async () => [] });
   await request({ verb: 'class-group', group: 'data', disks: Array.from({ length: DISKS }, (_, disk) => String(numberOf(disk))) });
   await request({ verb: 'class-define', name: 'STANDARD', disks: 'data' });
+  await pool.changeSettings({ snapshotKeep: 2 });
   namespace.tasks.add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => ({ scrubIntervalMs: SCRUB_DAYS * DAY_MS }) })).start();
   return {
     drive: await simulatedDrive(namespace),
@@ -69,8 +69,9 @@ async function machineOf(world: World, pool: Pool): Promise<Machine> {
 for (let seed = first; seed <= last; seed++)
   t.test(`a pool that is nearly full and never idle, seed ${seed}`, async (t) => {
     const shape = { disks: VOTERS + DISKS, code: { k: 2, m: 1 }, capacityMiB: 8, shardKiB: 512, rebuildAfterMs: MINUTE_MS };
+    const variant = { wholeFiles: seed % 3 === 2, encoded: seed % 3 === 0 };
     // Even seeds answer each call of the index at once, which is several times faster.
-    const world = new World({ ...shape, durability: 'interval' }, 2 * seed);
+    const world = new World({ ...shape, ...variant, durability: 'interval' }, 2 * seed);
     await world.create();
     for (let voter = 1; voter <= VOTERS; voter++) world.medium(voter).capacityBytes = GiB;
     const pool = await world.start();
