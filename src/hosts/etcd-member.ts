@@ -3,7 +3,8 @@
  *
  *   no member ──it is next, addLearner──▶ learner ──start, promote──▶ voter ──its data is gone, remove──▶ no member
  *
- * etcd admits one learner at a time. `cluster retire` and `join --replace` remove the member of another host (removal.ts).
+ * etcd admits one learner at a time. `cluster retire` and `join --replace` remove the member of another host (removal.ts), and so does a
+ * host that can take the place of a dead one (dead-member.ts).
  */
 import { copyFile, mkdir, rm, stat, truncate } from 'node:fs/promises';
 import { homedir } from 'node:os';

@@ -66,7 +66,8 @@ export function awaitRedundancy(connection: Connection): Promise<void> {
     for (const status of partitions) {
       const { disks, endangered_blobs: endangered, survival, problems } = status;
       const isWhole = endangered === 0 && survival?.counting !== true && !problems.some(({ code }) => code.startsWith('blobs-'));
-      if (!isWhole || disks.some(({ state }) => state !== 'online')) return waitingFor('redundancy is not back', status);
+      if (!isWhole || disks.some(({ state, rebuild }) => state !== 'online' && rebuild?.state !== 'rebuilt'))
+        return waitingFor('redundancy is not back', status);
     }
     const failing = hostReports(await connection.hosts()).find(({ health }) => health === 'failing');
     if (failing !== undefined) {

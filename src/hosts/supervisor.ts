@@ -26,6 +26,7 @@ import { takeLocalLock } from '../node/partition/local-lock.js';
 import { keyPairOf, serveAdmission } from './admission.js';
 import { ensureCertificate, revokeHosts } from './certificates.js';
 import { Connection } from './connection.js';
+import { releaseDeadMember } from './dead-member.js';
 import { checkMember, ensureEtcd, followMembers, hasEtcdData, reclaimSpace, stopEtcd } from './etcd-member.js';
 import { etcdSettings, knownHosts, portOf, readHost, rememberHosts, storePool, type Host } from './host.js';
 import {
@@ -78,6 +79,7 @@ class Supervisor {
       task('running etcd', () => this.#etcd()),
       task('following the list of hosts', () => this.#follow()),
       task('checking the member of etcd', () => checkMember(connection), MEMBER_CHECK_MS),
+      task('replacing a dead member of etcd', () => releaseDeadMember(connection, log), MEMBER_CHECK_MS),
       task('running the store', () => this.#store()),
       task('running the node', () => this.#node()),
       task("reclaiming etcd's space", () => reclaimSpace(connection, log), SPACE_CHECK_MS),
