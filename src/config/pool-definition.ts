@@ -222,6 +222,11 @@ export function following(definition: PoolDefinition, membership: Membership): P
   return { ...definition, members };
 }
 
+/** Returns the definition with another directory for one member. */
+export function withDirectoryOf(definition: PoolDefinition, id: string, directory: string): PoolDefinition {
+  return { ...definition, members: definition.members.map((member) => (member.id === id ? { ...member, directory } : member)) };
+}
+
 /** Updates the members in a pool's definition file, and the code that the status of the closed pool shows. */
 export async function followMembership(folders: Folders, name: string, membership: Membership, standard?: Code): Promise<void> {
   const code = standard && { code: formatCode(standard) };

@@ -382,6 +382,8 @@ export class Daemon {
     try {
       await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.task.stop()]);
       await this.#options.front?.drain();
+      // After a handover, and in a cluster, the next daemon is waiting and writes the backup itself.
+      if (this.#started && this.#lasting && !this.handsOver && !this.#isPartition) await this.#pool?.backupSchedule?.finish();
       await this.#monitoring?.events.stop();
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');

@@ -79,6 +79,8 @@ export interface DiskSet {
   changeMembership(next: Membership, fence: Fence): Promise<Membership>;
   /** Rereads all superblocks. Resolves with true if none has a newer membership than the current one. */
   membershipStands(): Promise<boolean>;
+  /** Returns the offline member whose disk is in this directory, if there is one, and expects it there from now on. */
+  findAt(directory: string): Promise<Member | undefined>;
   /** Probes all members now. */
   probeNow(): Promise<void>;
   close(): Promise<void>;

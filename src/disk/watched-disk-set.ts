@@ -46,6 +46,8 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   readonly #options: WatchedDiskSetOptions;
   readonly #watches = new Map<DiskNumber, DiskWatch>();
   readonly #listeners: DiskChange[] = [];
+  /** Where `findAt` has found members. */
+  readonly #named = new Map<DiskNumber, string>();
   #tick: Cancel | undefined;
   #searching = false;
   #searchedAtMs = 0;
@@ -119,6 +121,15 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   async probeNow(): Promise<void> {
     if ([...this.#watches.values()].some((watch) => watch.absent)) await this.#search();
     await Promise.all([...this.#watches.values()].map((watch) => watch.check(true)));
+  }
+
+  async findAt(directory: string): Promise<Member | undefined> {
+    const found = await this.#readCandidates([directory]);
+    const watch = [...this.#watches.values()].find(({ member, disk }) => disk === undefined && found.has(member.id));
+    if (watch === undefined) return undefined;
+    watch.directory = directory;
+    this.#named.set(watch.member.number, directory);
+    return watch.member;
   }
 
   async close(): Promise<void> {
@@ -370,7 +381,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   // Searching for disks that have moved
 
   #candidates(): string[] {
-    const directories = new Set(this.#options.searchDirectories ?? []);
+    const directories = new Set([...this.#named.values(), ...(this.#options.searchDirectories ?? [])]);
     for (const member of this.membership.members) directories.add(member.directory);
     for (const watch of this.#watches.values()) directories.add(watch.directory);
     for (const watch of this.#watches.values()) if (watch.disk) directories.delete(watch.directory);

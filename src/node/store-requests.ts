@@ -70,6 +70,7 @@ export async function changeStores(request: AnyRequest, named: number, view: Wat
   if (view.partitions > partitions || view.isTaken(partitions))
     throw new OperatingError('EBUSY', 'a partition is being added', { hint: 'Run the command again when that has finished.' });
   if (named !== 0) await follow(0);
-  const answer = (await apply(named, old)) as DiskAnswer;
+  const answer = (await apply(named, old)) as Partial<DiskAnswer>;
+  if (answer.gone === undefined) return answer;
   return { ...answer, gone: [answer, ...(answers as DiskAnswer[])].every(({ gone }) => gone) };
 }

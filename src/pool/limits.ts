@@ -30,6 +30,10 @@ export const MEMBERS_RETRY_MS = 30_000;
 
 /** How often the daemon checks whether an index backup is due. */
 export const BACKUP_POLL_MS = 600_000;
+/** The first check comes sooner, because the pool may be mounted only briefly. The mount and the first reads go before it. */
+export const BACKUP_FIRST_MS = 10_000;
+/** How long an unmount waits for a backup that is due. systemd allows five minutes for all of it. The next daemon writes what is cut short. */
+export const BACKUP_STOP_MS = 60_000;
 
 /** How often it checks whether moves of data call for an earlier one. */
 export const RENEWAL_POLL_MS = 5000;
@@ -78,3 +82,6 @@ export const OUTAGE_GRACE_MS = 120_000;
 export const REBUILD_PLAN_MS = 30_000;
 /** A rebuild begins only if it leaves this share of the remaining disks to the users. */
 export const REBUILD_FREE_SHARE = 0.05;
+
+/** How often the error counts of the disks are recorded, if they have changed. A crash forgets the errors of at most this time. */
+export const DISK_ERRORS_SAVE_MS = 10_000;

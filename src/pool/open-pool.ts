@@ -21,7 +21,6 @@ import { clearMark } from '../disk/identity/unfinished.js';
 import { PoolKeySlots } from '../disk/pool-key-slots.js';
 import { followStoreTimeout } from '../disk/s3/connect.js';
 import { TrafficMeter } from '../disk/traffic-meter.js';
-import { blobsThatNeed, namesDisk } from '../durability/survey/disk-use.js';
 import { MetadataAudit } from '../durability/metadata/metadata-audit.js';
 import { isRestoring } from '../durability/recover/restore.js';
 import { recordEndangered } from '../durability/survey/survey.js';
@@ -41,14 +40,17 @@ import { DeadDisks } from './jobs/dead-disks.js';
 import { DiskContents } from './jobs/disk-contents.js';
 import { JobRunner } from './jobs/jobs.js';
 import { LastPasses } from './jobs/last-passes.js';
+import { DiskErrors } from './members/disk-errors.js';
+import { blobsThatNeed, namesDisk } from './members/disk-use.js';
 import { OfflineDisks } from './members/offline-disks.js';
 import { openPoolDisks, type PoolDisks } from './pool-disks.js';
-import type { PoolDefinition } from '../config/pool-definition.js';
+import { withDirectoryOf, type PoolDefinition } from '../config/pool-definition.js';
 import { PoolSettings } from './pool-settings.js';
 import { openRecoveredData, type RecoveredData } from './recovered-data.js';
 import { MembershipChanger } from './members/membership-changer.js';
 import { Services } from './jobs/services.js';
 import { BackupJobs } from './jobs/index-backup-job.js';
+import { IndexBackupSchedule } from './jobs/index-backup-schedule.js';
 import type { RecoveredState } from '../process/takeover.js';
 import { effectiveSettings, LiveSettings, type Settings, type StoredSettings, type CachePlan } from '../config/settings.js';
 import { closeAll, poolOf, type Closing, type Pool } from './pool.js';
@@ -196,14 +198,17 @@ class PoolOpener {
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
     const deadDisks = await DeadDisks.open({ ...common, namespace, outages, contents, jobs });
+    const diskErrors = await DiskErrors.open(common);
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
     const check = new CheckJob({ ...common, namespace, metadata, backUp, quiet: readOnly });
     for (const kind of [check.kind, ...backups.kinds]) jobs.register(kind);
     this.#closing.push(() => sealing?.close());
+    const backupSchedule = unwritable ? undefined : new IndexBackupSchedule({ ...common, backups, jobs });
     if (!unwritable) {
       const tasks = namespace.tasks.group(common);
       sealing?.start(tasks);
+      this.#closing.push(() => diskErrors.close());
       const { external } = quorum;
       external?.allowIncrements(() => features.require(['incremental-checkpoints']));
       const strandedPossible = lastStop !== 'clean';
@@ -212,7 +217,8 @@ class PoolOpener {
       this.#closing.push(() => services.stop());
       services.start();
       this.#closing.push(() => tasks.stop());
-      backups.start(jobs, tasks);
+      backupSchedule?.start(tasks);
+      diskErrors.start(tasks);
     }
     // The jobs stop before the services and the namespace do.
     this.#closing.push(() => jobs.stop());
@@ -225,7 +231,10 @@ class PoolOpener {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = poolOf({ ...parts, deadDisks, settingsStore, traffic, outages, keySlots, sealing }, this.#closing);
+    wiring.pool = poolOf(
+      { ...parts, backups, backupSchedule, deadDisks, diskErrors, settingsStore, traffic, outages, keySlots, sealing },
+      this.#closing,
+    );
     return wiring.pool;
   }
 
@@ -267,11 +276,10 @@ class PoolOpener {
       },
       blobsThatNeed: async (disk) => {
         await namespace.syncAll();
-        const usable = (other: number): boolean =>
-          diskSet.members().some(({ member, disk: there }) => member.number === other && member.state !== 'failed' && there !== undefined);
-        return blobsThatNeed(index, clock, disk, usable);
+        return blobsThatNeed(index, clock, diskSet, disk);
       },
       changed: (membership) => membershipChanged?.(membership, namespace.classes.defined.get()) ?? Promise.resolve(),
+      moved: async ({ id }, directory) => environment.changeDefinition?.((definition) => withDirectoryOf(definition, id, directory)),
       leaving: async (disk) => sealing?.shares.release(disk),
       left: (disk) => offlineDisks.returned(disk),
     });

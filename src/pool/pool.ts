@@ -15,8 +15,11 @@ import type { Storage } from '../storage/api/storage.js';
 import type { CheckJob } from './jobs/check-job.js';
 import type { DeadDisks } from './jobs/dead-disks.js';
 import type { DiskContents } from './jobs/disk-contents.js';
+import type { BackupJobs } from './jobs/index-backup-job.js';
+import type { IndexBackupSchedule } from './jobs/index-backup-schedule.js';
 import type { JobRunner } from './jobs/jobs.js';
 import type { Services } from './jobs/services.js';
+import type { DiskErrors } from './members/disk-errors.js';
 import type { MembershipChanger } from './members/membership-changer.js';
 import type { PlannedOutages } from './members/planned-outages.js';
 import type { PoolSettings } from './pool-settings.js';
@@ -46,6 +49,10 @@ export interface Pool {
   readonly jobs: JobRunner;
   readonly contents: DiskContents;
   readonly deadDisks: DeadDisks;
+  readonly diskErrors: DiskErrors;
+  readonly backups: Pick<BackupJobs, 'take'>;
+  /** Undefined while the pool is read-only. */
+  readonly backupSchedule: IndexBackupSchedule | undefined;
   readonly check: CheckJob;
   /** Undefined while the pool is read-only. */
   readonly services: Services | undefined;

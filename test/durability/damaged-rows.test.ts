@@ -6,7 +6,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import type { BlobId } from '../../src/base/data/ids.js';
-import { blobsThatNeed, namesDisk } from '../../src/durability/survey/disk-use.js';
+import { blobsThatNeed, namesDisk } from '../../src/pool/members/disk-use.js';
 import { Drain } from '../../src/durability/repair/drain.js';
 import { JobUnfinished } from '../../src/durability/jobs/job.js';
 import { Rebalance } from '../../src/durability/repair/rebalance.js';
@@ -80,7 +80,7 @@ t.test('drain empties the disk of all others, and does not call it empty', async
   test.match(result, { emptyDisks: [], leftShards: 0 });
   test.equal((await rig.shardsByDisk()).get(3), undefined);
   test.equal(await namesDisk(rig.index, systemClock, 3), true, 'it may not leave the pool');
-  test.equal(await blobsThatNeed(rig.index, systemClock, 3, () => true), 0);
+  test.equal(await blobsThatNeed(rig.index, systemClock, rig.disks, 3), 0);
   await mend();
   test.match(await new Drain(rig.options).run(new TestContext()), { emptyDisks: [3], leftShards: 0 });
   test.same(await rig.differing(), []);

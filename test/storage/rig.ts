@@ -130,6 +130,10 @@ export class ManualDiskSet implements DiskSet {
     this.#listeners.push(listener);
   }
 
+  findAt(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
   async probeNow(): Promise<void> {
     for (const [number, disk] of [...this.#disks])
       await disk.probe().catch((error: unknown) => {

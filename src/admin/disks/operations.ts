@@ -1,7 +1,8 @@
 /** The operations on disks. They change the membership, and start the jobs that must follow. */
+import { isAbsolute } from 'node:path';
 import * as v from 'valibot';
-import { about, flag, texts, type Infer, text } from '../../base/data/schemas.js';
-import { OperatingError } from '../../base/errors.js';
+import { about, count, flag, texts, type Infer, text } from '../../base/data/schemas.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { resolvePlace } from '../../disk/places.js';
@@ -83,7 +84,9 @@ export const diskOperations = [
     audit: { fields: ['disk', 'on'] },
     async run(host, request) {
       const members = await prepare(host);
-      const member = await members.setDraining(memberNamed(host.pool, request.disk).number, request.on);
+      const moved = request.on && isAbsolute(request.disk) ? await members.findAt(request.disk) : undefined;
+      const { number } = moved ?? memberNamed(host.pool, request.disk);
+      const member = await members.setDraining(number, request.on);
       if (member.role === 'data' && request.on) await startDrain(host);
       return answer(host.pool, member);
     },
@@ -131,6 +134,23 @@ export const diskOperations = [
     },
   }),
   operation({
+    name: 'disk-clear',
+    summary: 'Reset the error count of a disk, or of all disks',
+    access: 'console',
+    ...changing,
+    request: { disk: v.optional(disk) },
+    answer: v.object({ disks: v.array(v.object({ ...diskFields, cleared_errors: count })) }),
+    audit: { fields: ['disk'] },
+    async run({ pool }, request) {
+      membersOf(pool, 'the error counts cannot be cleared');
+      const named = request.disk === undefined ? undefined : memberNamed(pool, request.disk);
+      const chosen = pool.diskSet.members().filter(({ member }) => named === undefined || member.number === named.number);
+      const disks = chosen.map((each) => ({ ...namesOf(pool, each.member), cleared_errors: pool.diskErrors.countOf(each) }));
+      await pool.diskErrors.clear(chosen);
+      return { disks };
+    },
+  }),
+  operation({
     name: 'index-place',
     summary: 'Move the voters to a group of disks',
     route: 'each',
@@ -144,7 +164,8 @@ export const diskOperations = [
       if (pool.log.external !== undefined) throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
       const members = await prepare(host);
       await members.placeIndex(name);
-      const failure = await pool.services?.renewal.coverNow();
+      // From now on, only a backup outlasts the loss of the whole group.
+      const failure = await pool.backups.take().then(() => pool.services?.renewal.coverNow(), asOperatingError);
       if (failure !== undefined)
         throw new OperatingError(failure.code, `the voters have moved, but the other disks lack an index backup: ${failure.message}`);
       const voters = members.membership.members.filter(({ voter }) => voter);
@@ -188,8 +209,12 @@ function joinAt({ outages }: Pool, directory: string, join: () => Promise<Member
   return outages?.reusing(directory, join) ?? join();
 }
 
-function answer(pool: Pool, { number, id, role, state, voter, directory }: Member, warnings: readonly string[] = []): DiskAnswer {
-  return { disk: { number, id, role, state, voter, path: pool.diskSet.disk(number)?.directory ?? directory }, gone: false, warnings };
+function namesOf(pool: Pool, { number, id, role, voter, directory }: Member): Omit<DiskAnswer['disk'], 'state'> {
+  return { number, id, role, voter, path: pool.diskSet.disk(number)?.directory ?? directory };
+}
+
+function answer(pool: Pool, member: Member, warnings: readonly string[] = []): DiskAnswer {
+  return { disk: { ...namesOf(pool, member), state: member.state }, gone: false, warnings };
 }
 
 async function startDrain(host: Host): Promise<void> {

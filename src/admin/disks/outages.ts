@@ -6,10 +6,12 @@ import { systemClock } from '../../base/async/clock.js';
 import { flag, about, text, texts, type Infer } from '../../base/data/schemas.js';
 import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { parseCode } from '../../base/values/code.js';
 import { takesWrites, type SetMember } from '../../disk/disk-set.js';
-import { blobsThatNeed } from '../../durability/survey/disk-use.js';
 import { diskReportSchema } from '../../monitoring/api/status-report.js';
-import { usesDisk } from '../../pool/members/class-disks.js';
+import { reportPool } from '../../monitoring/status/pool-report.js';
+import { leftText, remaindersWithout } from '../../pool/members/class-disks.js';
+import { blobsThatNeed } from '../../pool/members/disk-use.js';
 import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
 import type { Pool } from '../../pool/pool.js';
 import { votersNeeded } from '../../quorum/change-membership.js';
@@ -81,11 +83,18 @@ async function takeOffline(host: Host, outages: PlannedOutages, number: number):
   // This ends an attempt to open the disk that was already running.
   await probeDisksNow(host);
   const closed = realPath === undefined || (await becomesUnused(realPath));
-  const exposed = classesOn(pool, number).filter(({ k, left }) => left <= k);
   return [
     ...(closed ? [] : [`disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`]),
-    ...exposed.map(({ title }) => `no redundancy is left${title === undefined ? '' : ` in ${title}`} until a disk is back online.`),
+    ...(await exposureWarnings(pool)),
   ];
+}
+
+/** Names the classes with parity that survive no further loss, according to the status. */
+async function exposureWarnings(pool: Pool): Promise<string[]> {
+  const { classes } = await reportPool({ pool, name: pool.diskSet.membership.poolName, mountpoint: undefined, readOnly: false });
+  const exposed = (classes ?? []).filter(({ code, survives_now: survives }) => survives === 0 && parseCode(code).m > 0);
+  const where = (name: string): string => (pool.namespace.classes.defined.areUsed ? ` in the class ${name}` : '');
+  return exposed.map(({ name }) => `no redundancy is left${where(name)} until a disk is back online.`);
 }
 
 /** The writable data disks, apart from this one. */
@@ -93,17 +102,6 @@ function otherDisks({ diskSet }: Pool, number: number): SetMember[] {
   return diskSet
     .members()
     .filter((each) => each.member.number !== number && each.member.role === 'data' && each.member.state !== 'failed' && takesWrites(each));
-}
-
-/** Returns the classes that use a disk, each with the number of its other writable disks. The only class of a pool has no title. */
-function classesOn(pool: Pool, number: number): { title: string | undefined; k: number; left: number }[] {
-  const { defined } = pool.namespace.classes;
-  const using = setMember(pool, number).member.role === 'data' ? defined.all().filter((need) => usesDisk(defined, need, number)) : [];
-  return using.map((need) => ({
-    title: defined.areUsed ? `the class ${need.name}` : undefined,
-    k: need.k,
-    left: otherDisks(pool, number).filter(({ member }) => usesDisk(defined, need, member.number)).length,
-  }));
 }
 
 function needed(number: number, why: string): OperatingError {
@@ -114,15 +112,21 @@ function needed(number: number, why: string): OperatingError {
 
 function refuseNeededForWrites(pool: Pool, number: number): void {
   const { membership } = pool.diskSet;
-  const { state, voter } = setMember(pool, number).member;
+  const { role, state, voter } = setMember(pool, number).member;
   if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} was declared failed, and is not in use`);
   // The drain would continue by rebuilding the disk's shards from the others.
   if (state === 'draining')
     throw new OperatingError('EBUSY', `disk ${number} cannot be taken offline: it is being drained`, {
       hint: 'Remove it once it is empty, or stop the drain with "ostraka disk drain --cancel".',
     });
-  for (const { title = 'the pool', k, left } of classesOn(pool, number))
-    if (left < k) throw needed(number, `${title} needs ${plural(k, 'disk')} to read and write, and ${left} would be left`);
+  const { defined } = pool.namespace.classes;
+  const others = otherDisks(pool, number).map(({ member }) => member.number);
+  const remainders = role === 'data' ? remaindersWithout(defined, membership.members, number, (each) => others.includes(each.number)) : [];
+  const short = remainders.find(({ spare }) => spare < 0);
+  if (short !== undefined) {
+    const title = defined.areUsed ? `the class ${short.need.name}` : 'the pool';
+    throw needed(number, `${title} needs ${plural(short.need.k, 'disk')} to read and write, and ${leftText(short)}`);
+  }
   const majority = votersNeeded(membership);
   const voters = pool.log.voters().filter((each) => each.number !== number && (each.state === 'online' || each.state === 'damaged')).length;
   if (voter && voters < majority)
@@ -135,9 +139,7 @@ async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
   // After the sync, the index lists every shard that the disk has received.
   await namespace.syncAll();
   if (setMember(pool, number).member.role !== 'data') return;
-  const usable = (other: number): boolean =>
-    diskSet.members().some(({ member, disk }) => member.number === other && member.state !== 'failed' && disk !== undefined);
-  const blobs = await blobsThatNeed(index, systemClock, number, usable);
+  const blobs = await blobsThatNeed(index, systemClock, diskSet, number);
   if (blobs > 0) throw needed(number, `${plural(blobs, 'blob')} could not be read without it`);
   // The count misses blobs that were written in the meantime. Those have enough shards elsewhere if the other disks stayed online.
   const now = otherDisks(pool, number).map(({ disk }) => disk);

@@ -117,7 +117,8 @@ async function diskName({ output }: Context, { members }: PoolDefinition, text: 
   const [only, other] = new Set(members.filter((_, i) => places[i]?.path === path).map(({ directory }) => directory));
   if (only !== undefined && other !== undefined) throw severalDisks(text);
   // The daemon may know the disk by a directory that the definition lacks. It has another working directory.
-  return only ?? (text.includes('/') || text.startsWith('.') ? absolute : text);
+  const isPath = text.includes('/') || text.startsWith('.') || (await exists(absolute));
+  return only ?? (isPath ? absolute : text);
 }
 
 /** The options of a store may be omitted if its bucket and prefix identify it. */

@@ -92,6 +92,9 @@ export const indexGroupKey = (): Buffer => settingKey('.index-group');
 /** This marker holds how long each disk has been out of use, as JSON (pool/members/outage-times.ts). */
 export const outageTimesKey = (): Buffer => settingKey('.outage-times');
 
+/** This marker holds the number of errors of each disk, as JSON (pool/members/disk-errors.ts). */
+export const diskErrorsKey = (): Buffer => settingKey('.disk-errors');
+
 /** This marker holds the last day that the pool has believed, as JSON (clock-watch.ts). */
 export const clockKey = (): Buffer => settingKey('.clock');
 

@@ -132,7 +132,7 @@ export const diskReportSchema = v.object({
   other_bytes: v.nullable(count),
   level: about('The share, from 0 to 1, that shards take of the space available to them. Rebalance evens it out.', v.nullable(decimal)),
   counted_at: about('Seconds since 1970.', v.nullable(count)),
-  errors: count,
+  errors: about('The I/O errors since the disk joined, or since `disk clear`. It is 0 while the pool is closed.', count),
   hardware: about('Null unless the disk lies on one known device.', v.nullish(diskHardwareSchema)),
 });
 export type DiskReport = Infer<typeof diskReportSchema>;

@@ -71,7 +71,7 @@ export interface HealthFacts {
   readonly code: Pick<Membership, 'k' | 'm'>;
   /** In a pool with storage classes, these count instead of the code. They are unknown while the pool is closed. */
   readonly classes?: readonly ClassFacts[] | 'unknown' | undefined;
-  /** That of STANDARD, in an open pool. */
+  /** That of STANDARD, in an open pool whose blobs were counted. */
   readonly weakest?: ClassFacts['weakest'] | undefined;
   /** Describes the data that has less parity than its class, and the index if it has less than a class. */
   readonly shortfalls?: readonly string[];
@@ -171,11 +171,14 @@ function* codeProblems({ disks, weakest, open, code: { k, m } }: HealthFacts): G
   const parity = Math.min(m, weakest?.m ?? m);
   // Reconnecting does not bring back a disk that was taken offline or declared failed.
   const planned = unavailable.some(({ report }) => report.taken_offline === true || report.state === 'failed');
-  const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${parity}`;
+  // A zone holds only so many shards of a blob, however many disks it has.
+  const lacking = Math.min(offline, weakest?.lost ?? offline);
+  const spared = offline > parity && lacking <= parity ? `, but no blob has more than ${plural(lacking, 'shard')} on them` : '';
+  const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${parity}${spared}`;
   // Only the index knows whether the shards of some of them were rebuilt on the others.
   const mayBeRebuilt = open === undefined && disks.filter(({ report }) => report.role === 'data').length - offline + parity >= k + m;
   const proviso = mayBeRebuilt ? ', unless their shards were rebuilt in time' : '';
-  if (offline > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return${proviso}`);
+  if (lacking > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return${proviso}`);
   // The problem of each disk gives its remedy.
   else if (planned) yield problem('disks-missing', 'degraded', tally);
   else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);

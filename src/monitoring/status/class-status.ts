@@ -60,7 +60,11 @@ export async function reportClasses(
       disks_may_fail: Math.min(...reports.map((each) => each.survives_now)),
       survival: { ...survival.details, ...(group !== '' && { index_group: group }) },
     },
-    facts: { classes: defined.areUsed ? facts : undefined, weakest: facts[0]?.weakest, shortfalls: [...survival.shortfalls()] },
+    facts: {
+      classes: defined.areUsed ? facts : undefined,
+      weakest: observed.counted && facts[0]?.weakest,
+      shortfalls: [...survival.shortfalls()],
+    },
   };
 }
 

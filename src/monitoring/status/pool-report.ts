@@ -91,10 +91,8 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
-  const examined = probed
-    .map((each) => examine(each, endangered > 0, counted, emptied))
-    .map((each) => withOutage(each, pool.outages))
-    .map((each) => withRebuild(each, pool, counted, systemClock));
+  const measured = probed.map((each) => examine(each, endangered > 0, counted, emptied));
+  const examined = measured.map((each) => withRebuild(withOutage(each, pool.outages), pool, counted, systemClock));
   const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged });
@@ -238,14 +236,14 @@ interface ExaminedDisk extends DiskFacts, PlacedDisk {
 }
 
 /** Returns the members as their probes found them. A disk that is reported offline is no longer written to. */
-async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
+async function probeMembers({ diskSet, diskErrors }: Pool): Promise<ProbedMember[]> {
   return Promise.all(
     diskSet.members().map(async (each): Promise<ProbedMember> => {
       const probed = each.disk;
       const probe = probed && (await probeDisk(probed));
       if (probe?.outcome === 'failed' && each.disk === probed) await takeOffline(diskSet, each.member.number, probe.error);
-      const { member, state, disk, reason, readOnly, errors, returned, reservedBytes } = each;
-      const now = { member, state, disk, reason, readOnly, errors, returned, reservedBytes };
+      const { member, state, disk, reason, readOnly, returned, reservedBytes } = each;
+      const now = { member, state, disk, reason, readOnly, errors: diskErrors.countOf(each), returned, reservedBytes };
       if (disk === undefined) return { ...now, probe: undefined };
       // The disk went offline and came back while the probe ran.
       if (disk !== probed) return { ...now, probe: await probeDisk(disk) };

@@ -19,7 +19,6 @@ import type { ServiceParts } from '../../durability/jobs/parts.js';
 import type { DeadShards, HealResult } from '../../durability/repair/heal.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { OUTAGE_POLL_MS, REBUILD_PLAN_MS } from '../limits.js';
-import { remaindersWithout } from '../members/class-disks.js';
 import { OutageTimes } from '../members/outage-times.js';
 import type { PlannedOutages } from '../members/planned-outages.js';
 import { rebuildObstacles, type DiskUse, type Obstacle, type RebuildScene } from '../members/rebuild-obstacles.js';
@@ -113,15 +112,14 @@ export class DeadDisks implements DeadShards {
 
   /** Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need. */
   shardsOf({ shards, storageClass }: Location): number[] {
-    const { namespace, storage, diskSet } = this.#options;
-    const { defined } = namespace.classes;
-    const { name } = defined.get(storageClass);
+    const { namespace, storage } = this.#options;
+    const { name } = namespace.classes.defined.get(storageClass);
     const mayRebuild = (disk: DiskNumber): boolean => {
       const plan = this.#plans.get(disk);
       if (plan === undefined || !this.has(disk) || plan.obstacles.some((each) => each.name === name)) return false;
       const roomBytes = storage.roomBytes();
-      const remainders = remaindersWithout(defined, diskSet.membership.members, disk, (other) => (roomBytes.get(other) ?? 0) > 0);
-      return remainders.every(({ need, spare }) => need.name !== name || spare >= need.m);
+      const withRoom = { ...this.#scene, isWritable: (other: DiskNumber) => (roomBytes.get(other) ?? 0) > 0 };
+      return rebuildObstacles(withRoom, disk).every((each) => each.name !== name);
     };
     return shards.flatMap(({ disk }, shard) => (mayRebuild(disk) ? [shard] : []));
   }

@@ -1,5 +1,5 @@
 /**
- * The jobs that back up and export the index of an open pool. A backup is written when the newest one is old enough, on request, before a
+ * The jobs that back up and export the index of an open pool. A backup is written when one is due (index-backup-schedule.ts), on request, before a
  * repair or an import, and after data has moved (index-backup-renewal.ts). Both jobs read a view of the index at one log position, so commits
  * continue while they run. The backup job's kind is `snapshot`.
  */
@@ -9,7 +9,6 @@ import type { ServiceParts } from '../../durability/jobs/parts.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
-import type { Supervisor } from '../../base/tasks/supervisor.js';
 import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
@@ -30,9 +29,7 @@ import { exportRows } from '../../index/export.js';
 import type { IndexView } from '../../index/api/index-store.js';
 import type { KeptBlobs } from '../../namespace/content/kept-blobs.js';
 import { renameDurably } from '../../config/folders.js';
-import type { JobRunner } from './jobs.js';
 import type { Settings } from '../../config/settings.js';
-import { BACKUP_POLL_MS } from '../limits.js';
 
 export interface BackupJobsOptions extends Pick<ServiceParts, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
@@ -58,6 +55,11 @@ export interface ExportResult {
   readonly bytes: number;
 }
 
+interface Listed {
+  readonly disk?: Disk;
+  readonly seconds: number;
+}
+
 /** Returns the header of an export of this view. */
 export function aboutView(view: IndexView, { membership }: DiskSet, clock: Pick<Clock, 'now'>): ExportAbout {
   const { poolId, poolName } = membership;
@@ -75,7 +77,7 @@ export class BackupJobs {
   /** Why the last backup failed, or lacks a copy. */
   #refusal: OperatingError | undefined;
   /** The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another listing. */
-  #listed: { readonly disk?: Disk; readonly seconds: number } = { seconds: -Infinity };
+  #listed: Listed = { seconds: -Infinity };
 
   constructor(options: BackupJobsOptions) {
     this.#options = options;
@@ -102,29 +104,23 @@ export class BackupJobs {
     ];
   }
 
-  /** Starts the periodic backups. */
-  start(jobs: JobRunner, tasks: Supervisor): void {
-    const undone = (): OperatingError | undefined => {
-      const [last] = jobs.history('snapshot');
-      return last?.outcome === 'failed' && !this.#isRecent() ? new OperatingError('EIO', last.message ?? '') : undefined;
-    };
-    const step = (): Promise<void> => this.#backUpIfDue(jobs);
-    tasks.add({ name: 'index-backup', what: 'the periodic index backup', effect: 'reads', everyMs: BACKUP_POLL_MS, step, undone }).start();
-  }
-
-  #isRecent(): boolean {
-    const { clock, settings } = this.#options;
-    return (clock.now().seconds - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
-  }
-
-  async #backUpIfDue(jobs: JobRunner): Promise<void> {
-    const [now, disks] = [this.#options.clock.now().seconds, this.#candidates()];
-    if (this.#isRecent() && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return;
-    this.#listed = { seconds: -Infinity };
+  /** Lists the backups, unless the last listing has found a recent one. */
+  async isDue(): Promise<boolean> {
+    const now = this.#options.clock.now().seconds;
+    const disks = this.#candidates();
+    if (this.isRecent && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return false;
+    let newest: Listed = { seconds: -Infinity };
     for (const disk of disks)
       for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now)))
-        if (seconds > this.#listed.seconds) this.#listed = { disk, seconds };
-    if (!this.#isRecent()) await jobs.start('snapshot');
+        if (seconds > newest.seconds) newest = { disk, seconds };
+    this.#listed = newest;
+    return !this.isRecent;
+  }
+
+  /** Whether the last listing has found a backup that is still younger than the interval. */
+  get isRecent(): boolean {
+    const { clock, settings } = this.#options;
+    return (clock.now().seconds - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
   }
 
   /** Returns the active, writable data disks. Non-voters come first, so that a backup survives the loss of all voters. */

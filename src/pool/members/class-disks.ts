@@ -50,22 +50,26 @@ export function remaindersWithout(
   grouping: Grouping,
   members: readonly Member[],
   disk: DiskNumber,
-  isLeft: (other: DiskNumber) => boolean,
+  isLeft: (other: Member) => boolean,
 ): ClassRemainder[] {
   const using = grouping.all().filter((need) => usesDisk(grouping, need, disk));
   return using.map((need) => {
     const targets = disksOfClass(grouping, need, members);
-    const left = targets.filter(({ number }) => number !== disk && isLeft(number));
+    const others = members.filter(({ role, number }) => role === 'data' && number !== disk && usesDisk(grouping, need, number));
+    const left = others.filter(isLeft);
     return { need, left, spare: spareOfNewBlobs(targets, need, left) };
   });
 }
 
-/** Says that too few disks are left for `shards` shards of a class, as the end of a sentence. */
-export function shortageText(grouping: Grouping, { need, left }: ClassRemainder, shards: number): string {
-  const needs = `${describeNeed(grouping, need)} needs ${plural(shards, 'disk')}`;
-  return left.length < shards
-    ? `${needs}, and ${left.length} would be left`
-    : `${needs}, and those that would be left are in too few zones`;
+/** Says that too few disks are left for the code of a class, as the end of a sentence. */
+export function shortageText(grouping: Grouping, remainder: ClassRemainder): string {
+  const { need } = remainder;
+  return `${describeNeed(grouping, need)} needs ${plural(need.k + need.m, 'disk')}, and ${leftText(remainder)}`;
+}
+
+/** Says how many disks of a class are left, or that their zones cannot take a shard on each. */
+export function leftText({ need, left, spare }: ClassRemainder): string {
+  return left.length > need.k + spare ? 'those that would be left are in too few zones' : `${left.length} would be left`;
 }
 
 /** Names a class in a message. A pool that has no others does not have to know the name STANDARD. */
@@ -103,18 +107,15 @@ export function refuseShortage(
 ): void {
   const groupOf = after.groupOf ?? ((disk: DiskNumber): string => grouping.groupOf(disk));
   for (const need of grouping.all()) {
-    const left = disksOfClass({ groupOf }, need, after.members ?? members).length;
-    const loses = leaving === undefined ? left < disksOfClass(grouping, need, members).length : usesDisk(grouping, need, leaving);
-    if (!loses || left >= need.k + need.m) continue;
-    throw new OperatingError(
-      'EINVAL',
-      `${describeNeed(grouping, need)} needs ${plural(need.k + need.m, 'disk')}, and ${left} would be left`,
-      {
-        hint:
-          need.group === ''
-            ? 'Add a disk first, or replace this one: ostraka disk replace NAME OLD NEWDIR.'
-            : 'Add a disk to the group first, replace this one, or redefine the class.',
-      },
-    );
+    const left = disksOfClass({ groupOf }, need, after.members ?? members);
+    const spare = spareOfNewBlobs(left, need, left);
+    const loses = leaving === undefined ? left.length < disksOfClass(grouping, need, members).length : usesDisk(grouping, need, leaving);
+    if (!loses || spare >= need.m) continue;
+    throw new OperatingError('EINVAL', shortageText(grouping, { need, left, spare }), {
+      hint:
+        need.group === ''
+          ? 'Add a disk first, or replace this one: ostraka disk replace NAME OLD NEWDIR.'
+          : 'Add a disk to the group first, replace this one, or redefine the class.',
+    });
   }
 }

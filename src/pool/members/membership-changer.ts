@@ -28,7 +28,7 @@ import type { PoolClasses } from '../../rewriting/classes/pool-classes.js';
 import { changeMembers } from '../../quorum/change-membership.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
-import { disksOfClass, refuseShortage, usesDisk } from './class-disks.js';
+import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
 
@@ -47,6 +47,8 @@ export interface MembershipChangerOptions extends Pick<ServiceParts, 'diskSet' |
   readonly sharedDevices: () => Promise<number[][]>;
   /** Called with the current membership at the start and after each change. */
   readonly changed: (membership: Membership) => Promise<void>;
+  /** Called when a member was found in another directory, where the next start must look for it. */
+  readonly moved: (member: Member, directory: string) => Promise<unknown>;
   /** Called just before a member leaves the pool. It stays if this fails. */
   readonly leaving?: (number: DiskNumber) => Promise<void>;
   /** Called when a member has left the pool. */
@@ -134,6 +136,13 @@ export class MembershipChanger {
     });
   }
 
+  /** Returns the offline member whose disk is in this directory, and uses it there from now on. Its old place may hold its successor. */
+  async findAt(directory: string): Promise<Member | undefined> {
+    const member = await this.#options.diskSet.findAt(directory);
+    if (member !== undefined) await this.#options.moved(member, directory);
+    return member;
+  }
+
   /** A disk that was declared failed may turn out to have the only good copy of a shard. @throws OperatingError ENODEV */
   async #reopen(number: DiskNumber): Promise<void> {
     await this.#options.diskSet.probeNow();
@@ -141,7 +150,7 @@ export class MembershipChanger {
     const reason = this.#setMember(number)?.reason?.message ?? 'it cannot be found';
     await this.#setState(number, 'failed');
     throw new OperatingError('ENODEV', `disk ${number} has failed, and cannot be read: ${reason}`, {
-      hint: 'Connect it at its old place, or let heal rebuild its shards.',
+      hint: 'Mount it anywhere and give that path, as in "ostraka disk drain NAME DIR", or let heal rebuild its shards.',
     });
   }
 
@@ -298,16 +307,17 @@ export class MembershipChanger {
     const { diskSet } = this.#options;
     const { defined } = this.#options.classes;
     if (diskSet.disk(number) === undefined) return;
-    for (const need of defined.all().filter((each) => usesDisk(defined, each, number))) {
-      const others = disksOfClass(defined, need, this.membership.members).filter((member) => diskSet.disk(member.number) !== undefined);
-      if (others.length >= need.k) continue;
-      const data = defined.areUsed ? `new data of the class ${need.name}` : 'new data';
-      throw new OperatingError(
-        'EBUSY',
-        `disk ${number} is needed: ${data} requires ${plural(need.k, 'disk')}, and only ${plural(others.length, 'other is', 'others are')} online`,
-        { hint: 'Bring back the offline disks first. "ostraka disk list" shows them.' },
-      );
-    }
+    const isLeft = (other: Member): boolean => other.state === 'active' && diskSet.disk(other.number) !== undefined;
+    const short = remaindersWithout(defined, this.membership.members, number, isLeft).find(({ spare }) => spare < 0);
+    if (short === undefined) return;
+    const data = defined.areUsed ? `new data of the class ${short.need.name}` : 'new data';
+    throw new OperatingError(
+      'EBUSY',
+      `disk ${number} is needed: ${data} requires ${plural(short.need.k, 'disk')}, and ${leftText(short)}`,
+      {
+        hint: 'Bring back the offline disks first. "ostraka disk list" shows them.',
+      },
+    );
   }
 
   async #refuseLoss(number: DiskNumber): Promise<void> {

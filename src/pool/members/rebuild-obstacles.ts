@@ -37,9 +37,10 @@ export interface DiskUse {
  */
 export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: DiskUse): Obstacle[] {
   const { grouping, members, isWritable } = scene;
-  return remaindersWithout(grouping, members, disk, isWritable).flatMap((remainder): Obstacle[] => {
-    const { name, k, m } = remainder.need;
-    if (remainder.spare < m) return [{ name, lacks: 'disks', text: shortageText(grouping, remainder, k + m) }];
+  const isLeft = ({ state, number }: Member): boolean => state === 'active' && isWritable(number);
+  return remaindersWithout(grouping, members, disk, isLeft).flatMap((remainder): Obstacle[] => {
+    const { name, m } = remainder.need;
+    if (remainder.spare < m) return [{ name, lacks: 'disks', text: shortageText(grouping, remainder) }];
     const bytes = use === undefined ? 0 : lackingBytes(scene, remainder, use);
     if (bytes <= 0) return [];
     const text = `the other disks lack about ${formatBytes(bytes)} of room for ${describeNeed(grouping, remainder.need)}`;

@@ -1,8 +1,10 @@
 /**
  * Computes how many losses a pool survives. Every such figure comes from `FailureDomains.survived` (I15). It assumes the worst case that
- * the evidence allows, so a pool may survive more than it says, and never less.
+ * the evidence allows, so a pool may survive more than it says, and never less. Whatever asks whether the pool can do without a disk gets
+ * its answer from this file too: `spareOfNewBlobs` for writes, and `spareOfBlob` for what is stored.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
 import type { Code } from '../../base/values/code.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
@@ -92,11 +94,13 @@ export function newBlobsOn(targets: readonly Zoned[], { k, m }: Code): Spread {
  * negative if they cannot store a blob.
  */
 export function spareOfNewBlobs(targets: readonly Zoned[], code: Code, left: readonly Zoned[]): number {
-  const places = new FailureDomains(targets).shardsOn(
-    left.map(({ number }) => number),
-    newBlobsOn(targets, code),
-  );
+  const places = shardsIn(left, { ...newBlobsOn(targets, code), disks: copiesOn(left).disks }, () => true);
   return Math.min(code.m, places - code.k);
+}
+
+/** Returns how many more losses a stored blob survives without its `bad` shards and those on other disks than `left`. It may be negative. */
+export function spareOfBlob({ k, shards }: Location, bad: readonly number[], left: ReadonlySet<DiskNumber>): number {
+  return shards.filter(({ disk }, shard) => left.has(disk) && !bad.includes(shard)).length - k;
 }
 
 /** Returns how many shards of a new blob the placement may put into one zone. */

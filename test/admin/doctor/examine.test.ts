@@ -12,6 +12,7 @@ const survival = { known: true, on_one_device: false, zones_may_fail: null };
 const status = {
   pool: 'nas',
   state: 'mounted',
+  code: '4+2',
   problems: [],
   disks: [],
   disks_may_fail: 2,
@@ -23,6 +24,7 @@ const receiver = { id: 1, receiver: 'root', level: 'warning', error: null, deliv
 const evidence = {
   ...{ now: NOW, scrubs: [{ outcome: 'done', finishedAt: NOW - DAY }], scrubIntervalSeconds: 30 * DAY },
   ...{ scheduled: [NOW - 20 * DAY, NOW - 60], receivers: [receiver], backupKeys: new Map() },
+  ...{ rebuildAfterSeconds: 3600, rebuildObstacles: new Map([[1, []]]) },
 };
 
 const findings = (ofStatus: object, rest: object = {}) =>
@@ -46,6 +48,13 @@ t.test('a place that will not last, or is this machine, covers nothing', async (
   t.equal(open({}, { fleeting: new Map([[target, 'is in memory']]) }), 'backup:far off-site');
   t.equal(open(withBackup({ target: 's3://b/p?endpoint=http://192.0.2.7:9000' }), { ownHosts: ['192.0.2.7'] }), 'off-site');
   t.equal(open({ disks: [{ path: '/a', number: 1 }] }, { fleeting: new Map([['/a', 'is in memory']]) }), 'redundancy');
+});
+
+t.test('the rebuild of a dead disk', async (t) => {
+  const rebuildObstacles = new Map([[1, [{ name: 'STANDARD', lacks: 'room', text: 'there is no room' }]]]);
+  for (const change of [{ rebuildAfterSeconds: 0 }, { rebuildObstacles: undefined }, { rebuildObstacles }])
+    t.equal(open({}, change), 'rebuild');
+  t.equal(open({ code: '1+0', disks_may_fail: 0 }, { rebuildObstacles }), 'redundancy');
 });
 
 t.test('disks', async (t) => {

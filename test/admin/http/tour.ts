@@ -231,6 +231,7 @@ export async function changeDisks(call: Call, { root }: TestPool): Promise<void>
   await call('disk-add', { directory: added });
   await call('class-group', { group: 'new', disks: [added] });
   await call('index-place', { group: '' });
+  await call('disk-clear', { disk: added });
   await call('offline', { disk: added });
   await call('status', {});
   await call('online', { disk: added });

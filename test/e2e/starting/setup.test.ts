@@ -56,13 +56,13 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
   const doctor = (...words: string[]) => pool.ostraka(['doctor', 'nas', ...words], { mayFail: true });
   const open = async (): Promise<string[]> =>
     (JSON.parse((await doctor('--json')).stdout) as DoctorReport).points.flatMap(({ id, state }) => (state === 'open' ? id : []));
-  const own = ['intruder', 'off-site', 'backup-key:daily'];
+  const own = ['rebuild', 'intruder', 'off-site', 'backup-key:daily'];
   await until('the first scrub and backup are done', async () => (await open()).join() === own.join(), 120_000);
   t.equal((await doctor()).code, 7);
   t.equal((await pool.ostraka(['status', 'nas', '--check'])).code, 0);
   t.match(await doctor('--dismiss', 'off-site', '--dismiss', 'alerts'), { code: 3 });
   await doctor(...own.flatMap((id) => ['--dismiss', id]));
-  t.match(await doctor(), { code: 0, stdout: /No point is open, and 3 are dismissed/ });
+  t.match(await doctor(), { code: 0, stdout: /No point is open, and 4 are dismissed/ });
 
   await pool.ostraka(['backup', 'run', 'nas', 'daily']);
   const key = ['--backup-key-file', at('config/nas.backup-key')];

@@ -11,7 +11,7 @@ import { exists, TestPool, until } from '../../support/pool.js';
 
 const VIEWPORTS = { desktop: { width: 1360, height: 900 }, phone: { width: 390, height: 800 } };
 /** A test machine has one device, and only a person can take a disk or a key elsewhere. */
-const UNCOVERABLE = ['redundancy', 'intruder', 'off-site', 'backup-key:usb'];
+const UNCOVERABLE = ['rebuild', 'redundancy', 'intruder', 'off-site', 'backup-key:usb'];
 const PASSWORD = 'the password of the mailbox';
 
 const link = (parent: Page | Locator, name: string): Locator => parent.getByRole('link', { name, exact: true });
@@ -97,7 +97,7 @@ async function dismissTheRest(t: Test, page: Page): Promise<void> {
     await point(openPoints(page), id).waitFor({ state: 'detached' });
   }
   await page.getByText('No point is open.').waitFor({ timeout: 180_000 });
-  await page.getByText('4 dismissed points').click();
+  await page.getByText('5 dismissed points').click();
   await look(t, page, 'doctor-done');
   await button(point(page, 'off-site'), 'Open again').click();
   await button(point(openPoints(page), 'off-site'), 'Dismiss').click();

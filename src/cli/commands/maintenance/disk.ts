@@ -2,6 +2,7 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DiskAnswer } from '../../../admin/disks/operations.js';
 import { OperatingError } from '../../../base/errors.js';
+import { plural } from '../../../base/plural.js';
 import { readDefinition } from '../../../config/pool-definition.js';
 import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
 import { resolvePlace } from '../../../disk/places.js';
@@ -41,7 +42,8 @@ States:
   online    in use
   suspect   in use, but slow or failing at times; reads avoid it
   offline   missing or not working; used again automatically when it returns,
-            unless it was taken offline with "disk offline"
+            unless it was taken offline with "disk offline"; otherwise it is
+            rebuilt on the other disks after the time "rebuild-after"
   failed    declared dead by "disk replace" or "disk remove --force"
   draining  its shards are being moved to the other disks
   healing   it has joined or returned, and some blobs still lack shards
@@ -87,7 +89,8 @@ The disk receives new data at once. To move some of the existing data to it, run
     help: `
 The disk receives no new data. Each shard is copied to another disk before it is
 freed, so redundancy is never reduced. Shards that cannot be read are rebuilt
-from the other disks.
+from the other disks. If a disk that is offline or failed works again, you may
+mount it anywhere and give that path.
 
 While the pool is in use, the drain runs 1 % of the time. It continues after an
 unmount or a crash. "ostraka status" shows its progress, and when the disk can
@@ -181,6 +184,20 @@ directory again, empty it first.`,
     output.result(answer);
     if (answer.gone) output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
     else output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
+  }),
+  remoteCommand('clear', 'reset the error count of a disk, or of all disks', {
+    takes: { ...POOL, '[DISK]': `${DISK_ARGUMENT} (default: all disks)` },
+    help: `
+The column ERRORS of "ostraka disk list" counts a disk's failed calls and bad
+checksums, also across remounts. Clear it when you have removed the cause, such
+as a loose cable. The command repairs nothing.`,
+    examples: ['photos /mnt/c', 'photos'],
+  }).action(async ({ output, open }, { disk: which }) => {
+    const answer = await open((client) => client.request({ verb: 'disk-clear', disk: which }));
+    const cleared = answer.disks.filter(({ cleared_errors: errors }) => errors > 0);
+    output.result(answer);
+    for (const each of cleared) output.line(`${diskText(each)} had ${plural(each.cleared_errors, 'error')}. Its count is now 0.`);
+    if (cleared.length === 0) output.line('There were no errors to clear.');
   }),
   remoteCommand('group', 'put disks into a group, for storage classes', {
     span: 'defines',

@@ -86,7 +86,8 @@ on those SSDs lets all other disks sleep. The pool stays in use meanwhile.
 
 An index with a parity of M has 2M + 1 voters. If the group has 2M disks, a
 witness on the system disk takes the last vote. The command refuses a group on
-which the index would survive fewer lost disks or zones.`,
+which the index would survive fewer lost disks or zones. It ends by writing an
+index backup to the other disks.`,
     examples: ['photos --disks ssd', 'photos --disks all'],
   }).action(async ({ output, open }, { disks }) => {
     const tick = (): void => output.progress('index place', { message: 'copying the index to its new voters' });

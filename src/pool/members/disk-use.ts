@@ -6,12 +6,14 @@ import type { Clock } from '../../base/async/clock.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import { COLLECT_BLOBS_MAX } from '../../durability/limits.js';
+import { locationIn } from '../../durability/survey/rows.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeEndangered } from '../../index/schema/blob-rows.js';
 import { endangeredKey, tableRange, TABLES } from '../../index/schema/tables.js';
-import { COLLECT_BLOBS_MAX } from '../limits.js';
-import { locationIn } from './rows.js';
+import { spareOfBlob } from './survival.js';
 
 /** Yields undefined for a damaged row. */
 async function* locations(index: IndexStore, clock: Clock): AsyncGenerator<Location | undefined> {
@@ -27,24 +29,21 @@ export async function namesDisk(index: IndexStore, clock: Clock, disk: DiskNumbe
 }
 
 /**
- * Counts the blobs that would be unreadable without this disk. Blobs with a damaged row do not count, because they are unreadable anyway.
- * @param usable whether the shards on another disk can be relied on
+ * Counts the blobs that would be unreadable without this disk, and without those that are offline or failed. Blobs with a damaged row do
+ * not count, because they are unreadable anyway.
  */
-export async function blobsThatNeed(
-  index: IndexStore,
-  clock: Clock,
-  disk: DiskNumber,
-  usable: (disk: DiskNumber) => boolean,
-): Promise<number> {
+export async function blobsThatNeed(index: IndexStore, clock: Clock, disks: Pick<DiskSet, 'members'>, disk: DiskNumber): Promise<number> {
   let count = 0;
   for await (const location of locations(index, clock)) {
     if (location?.shards.some((place) => place.disk === disk) !== true) continue;
-    const { blob, k, shards } = location;
-    const row = await index.get(endangeredKey(blob));
+    const row = await index.get(endangeredKey(location.blob));
     // If the endangered row is damaged, any of the other shards may be missing.
-    const missing = row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? [...shards.keys()]);
-    const good = shards.filter((place, shard) => place.disk !== 0 && place.disk !== disk && usable(place.disk) && !missing.includes(shard));
-    if (good.length < k) count++;
+    const missing = row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? [...location.shards.keys()]);
+    // Another disk may go offline during the count.
+    const others = disks
+      .members()
+      .filter((each) => each.disk !== undefined && each.member.state !== 'failed' && each.member.number !== disk);
+    if (spareOfBlob(location, missing, new Set(others.map(({ member }) => member.number))) < 0) count++;
   }
   return count;
 }

@@ -1,0 +1,76 @@
+/**
+ * Starts an index backup when the newest one is older than `index-backup-interval`. It looks soon after the start, at intervals, and before
+ * the daemon stops, so that a pool that is mounted only briefly gets its backups too. A backup that is due and missing affects the health.
+ */
+import { within } from '../../base/async/waiting.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { ServiceParts } from '../../durability/jobs/parts.js';
+import { tableRange, TABLES } from '../../index/schema/tables.js';
+import { BACKUP_FIRST_MS, BACKUP_POLL_MS, BACKUP_STOP_MS } from '../limits.js';
+import type { BackupJobs } from './index-backup-job.js';
+import type { JobRunner } from './jobs.js';
+
+const POLL_MS = 20;
+
+export interface BackupScheduleOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
+  readonly backups: Pick<BackupJobs, 'isDue' | 'isRecent'>;
+  readonly jobs: Pick<JobRunner, 'start' | 'status' | 'isActive'>;
+}
+
+export class IndexBackupSchedule {
+  readonly #options: BackupScheduleOptions;
+  /** In seconds since 1970. */
+  readonly #openedAt: number;
+  #hasLooked = false;
+  #hasEnded = false;
+
+  constructor(options: BackupScheduleOptions) {
+    this.#options = options;
+    this.#openedAt = options.clock.now().seconds;
+  }
+
+  start(tasks: Supervisor): void {
+    const work = { step: () => this.#startIfDue(!this.#hasLooked), undone: () => this.#missing() };
+    tasks
+      .add({ name: 'index-backup', what: 'the periodic index backup', effect: 'reads', everyMs: BACKUP_POLL_MS, ...work })
+      .start(BACKUP_FIRST_MS);
+  }
+
+  /** Writes a backup that is due, unless that takes too long. It only logs a failure, which must not keep the pool from closing. */
+  async finish(): Promise<void> {
+    const { index, clock, log } = this.#options;
+    if (!index.writable) return;
+    const writing = this.#writeIfDue().catch((thrown: unknown) => {
+      log('warn', `the index backup that is due could not be started: ${asOperatingError(thrown).message}`);
+    });
+    await within(clock, BACKUP_STOP_MS, writing);
+    this.#hasEnded = true;
+  }
+
+  async #writeIfDue(): Promise<void> {
+    const { jobs, clock } = this.#options;
+    await this.#startIfDue(true);
+    while (!this.#hasEnded && ['waiting', 'running'].includes(jobs.status('snapshot').state)) await clock.sleep(POLL_MS);
+  }
+
+  /** @param sparesEmpty the backup of an empty pool would put off that of its first files for a whole interval */
+  async #startIfDue(sparesEmpty: boolean): Promise<void> {
+    const { index, backups, jobs } = this.#options;
+    const isSpared = sparesEmpty && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
+    const isDue = (await backups.isDue()) && !isSpared;
+    this.#hasLooked = true;
+    if (isDue) await jobs.start('snapshot');
+  }
+
+  #missing(): OperatingError | undefined {
+    const { backups, jobs } = this.#options;
+    const { state, message, startedAt } = jobs.status('snapshot');
+    if (backups.isRecent) return undefined;
+    if (state === 'failed') return new OperatingError('EIO', message ?? '');
+    if (!this.#hasLooked) return undefined;
+    if (state === 'paused' || state === 'cancelled') return new OperatingError('ECANCELED', `one is due, but the job was ${state}`);
+    const isResumed = jobs.isActive('snapshot') && (startedAt ?? Infinity) < this.#openedAt;
+    return isResumed ? new OperatingError('EAGAIN', 'one is due, but the pool was closed before it was complete') : undefined;
+  }
+}
