@@ -215,6 +215,26 @@ await t.test('a rebuild that would fill the pool waits until there is room', asy
   t.same(await scene.unreadable(), []);
 });
 
+await t.test('a rebuild stops when the disks fill up meanwhile', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 40);
+  const { world } = scene;
+  scene.pull(4);
+  await world.time.run(() => scene.pool.jobs.isActive('heal') && scene.pool.deadDisks.hasShards, 3 * MINUTE_MS);
+  await scene.within(scene.pool.jobs.request('heal', 'pause'));
+  await scene.pass(0.1);
+  const shards = scene.shardsOn(4);
+  // Only the reserves are left, which heal could otherwise use.
+  for (const disk of [1, 2, 3])
+    while (scene.pool.storage.roomBytes().has(disk)) {
+      world.medium(disk).capacityBytes -= 64 * KiB;
+      await scene.within(scene.pool.storage.capacity(true));
+    }
+  await scene.within(scene.pool.jobs.request('heal', 'resume'));
+  await scene.pass(1);
+  t.equal(scene.shardsOn(4), shards);
+  t.match(await scene.rebuildOf(4), { state: 'blocked', reason: /room/ });
+});
+
 await t.test('a witness takes the vote if no disk can, and a dead witness passes its vote on', async (t) => {
   const scene = await Scene.create({ disks: 3, code: { k: 1, m: 1 } });
   scene.pull(3);
