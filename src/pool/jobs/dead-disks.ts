@@ -160,7 +160,7 @@ export class DeadDisks implements DeadShards {
     // Another heal follows, or the next plan finds out whether one can.
     if (jobs.isActive('heal') || this.#isPlanOld || this.#work !== this.#started) return undefined;
     if (state === 'cancelled') return 'heal was cancelled, and starts again within ten minutes';
-    return state === 'failed' ? `heal has not finished: ${message ?? 'see "ostraka heal --status"'}` : undefined;
+    return state === 'failed' ? `heal has not finished: ${message ?? 'it gave no reason'}` : undefined;
   }
 
   get #scene(): RebuildScene {
