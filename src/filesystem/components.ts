@@ -138,6 +138,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     writeBack,
     packer,
     fetcher,
+    reader,
     files,
     directories,
     quotas,

@@ -28,19 +28,21 @@ import type {
   Namespace,
   OpenPlace,
   RenameFlags,
+  StaleFile,
 } from '../namespace/api/namespace.js';
 import { createComponents, type Components } from './components.js';
 import { attributesOf, type ActiveInode } from '../namespace/inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
 import { placementOf, type Placement } from '../namespace/read/placement.js';
 import type { ReadResult } from '../namespace/read/reader.js';
+import { staleFileOf } from '../namespace/files/stale-file.js';
 import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
 import { statusOf } from '../namespace/content/space.js';
 import { PublicComponents } from './public-components.js';
 
 /** The pauses before each request to the kernel to forget a file whose size it has wrong. */
-const FORGET_AFTER_MS = [5, 50, 500];
+const FORGET_AFTER_MS = [1, 5, 50, 500];
 
 /** The namespace's current figures, for the status report and tests. */
 export interface NamespaceStatus extends Counters {
@@ -318,7 +320,8 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     try {
       this.#checkWritable();
     } catch (error) {
-      this.#components.writeBack.refused(this.#components.files.active(ino, handle), offset + data.length, asOperatingError(error));
+      const active = this.#components.files.active(ino, handle);
+      this.#components.writeBack.refused(active, offset + data.length, asOperatingError(error), caller);
       throw error;
     }
     return this.activity.during(() => this.#components.files.write(ino, handle, offset, data, caller));
@@ -354,7 +357,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   distrustsCache(ino: Ino): boolean {
-    return this.#components.lockedFiles.distrustsCache(ino);
+    return this.#components.lockedFiles.distrustsCache(ino) || this.#components.writeBack.staleSizes.has(ino);
+  }
+
+  staleFile(ino: Ino): StaleFile | undefined {
+    return staleFileOf(ino, this.#components);
   }
 
   startsNearQuota(ino: Ino): boolean {

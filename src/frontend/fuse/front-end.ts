@@ -40,6 +40,7 @@ import { MountState } from './session/mount-state.js';
 import { negotiate, type Negotiated, type FlagOptions } from './wire/negotiate.js';
 import { Outbox, type ReplyChannel } from './session/outbox.js';
 import { Priming } from './cache/priming.js';
+import { StaleFiles } from './cache/stale-files.js';
 import { rangeOperations } from './operations/range-operations.js';
 import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './wire/protocol.js';
 import { Request, requestNumber } from './wire/request.js';
@@ -67,6 +68,8 @@ export interface FrontEndOptions extends FlagOptions {
   readonly dropAttributes?: (ino: Ino) => Promise<void>;
   /** Makes the kernel look this name up again before using it. The default does nothing. */
   readonly dropName?: Context['dropName'];
+  /** Sends a notification, and resolves to an errno or 0. The default does nothing. */
+  readonly notify?: (message: Buffer) => Promise<number>;
   /** Knows what the object store has changed. By default, all changes pass through the mount. */
   readonly outdated?: Context['outdated'] | undefined;
   /** The newest minor protocol version to use. The default is the newest that we support. */
@@ -103,6 +106,7 @@ export const BRIEF_REQUESTS_MAX = 4;
 export class FuseFrontEnd {
   /** Resolves when the protocol has been negotiated, and rejects if the kernel is too old. */
   readonly ready: Promise<Negotiated>;
+  readonly staleFiles: StaleFiles;
   readonly #options: FrontEndOptions;
   readonly #channel: RequestChannel;
   readonly #outbox: Outbox;
@@ -141,6 +145,12 @@ export class FuseFrontEnd {
     });
     this.#retries = new Retries(options.namespace, options.clock, options.log);
     this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
+    this.staleFiles = new StaleFiles({
+      namespace: options.namespace,
+      clock: options.clock,
+      notify: options.notify ?? (async () => 0),
+      kernelOwnsSizes: () => context.hasFlag('WRITEBACK_CACHE'),
+    });
     this.ready = this.#ready.promise;
     this.#report = failureLog(options.clock, options.log);
     const context: Context = {
@@ -151,6 +161,7 @@ export class FuseFrontEnd {
       state: this.#state,
       retries: this.#retries,
       priming: this.#priming,
+      staleFiles: this.staleFiles,
       outdated: options.outdated ?? { inUse: false, has: () => false, renamed: () => undefined },
       describe: options.describe,
       setxattrExtended: () => this.#negotiated?.setxattrExtended ?? false,

@@ -134,8 +134,9 @@ export class FuseMount implements Mount {
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
     await this.invalidateInode(ino, true).catch(ignoreFailure);
-    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
+    await this.#evict(ino).catch(ignoreFailure);
   });
+  readonly #namespace: MountOptions['namespace'];
   readonly #outdated: OutdatedCaches | undefined;
   #isClosed = false;
   /** Another process is about to take over. A notification could wait for a request that only that process will answer. */
@@ -148,6 +149,7 @@ export class FuseMount implements Mount {
     this.mountpoint = mountpoint;
     this.#entry = entry;
     this.#fd = fd;
+    this.#namespace = options.namespace;
     this.#state = options.state;
     this.#byHelper = options.byHelper ?? !mayMount();
     this.#channel = new FuseChannel({
@@ -203,6 +205,7 @@ export class FuseMount implements Mount {
       dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreFailure),
       dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreFailure),
       dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreFailure),
+      notify: async (message) => (this.#handedOver || this.#isClosed ? 0 : this.#notifications.send(message)),
       protocolMinorMax: options.protocolMinorMax,
       ...(options.state !== undefined && { state: options.state }),
       loseWrite: options.loseWrite,
@@ -333,12 +336,20 @@ export class FuseMount implements Mount {
     });
   }
 
-  /**
-   * Asks the kernel to write back and drop an inode's cached pages and attributes soon. From Linux 6.18, an unused inode is dropped
-   * entirely, including its cached size.
-   */
+  /** Asks the kernel to write back and drop an inode's cached pages and attributes soon, and the inode itself if it is unused. */
   forget(ino: Ino): void {
+    this.#frontEnd.staleFiles.raiseSize(ino);
     this.#invalidations.add(ino);
+  }
+
+  /** Before Linux 6.18, the kernel drops an inode only with its last cached name. That is worth its cost only for a wrong size. */
+  async #evict(ino: Ino): Promise<void> {
+    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) {
+      await this.#notifications.send(encodePrune(ino));
+      return;
+    }
+    const entry = await this.#namespace.staleFile?.(ino)?.closedEntry();
+    if (entry !== undefined) await this.#notifications.send(encodeInvalidateEntry(entry.parent, entry.name, false));
   }
 
   forgotten(): Promise<void> {

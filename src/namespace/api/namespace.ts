@@ -127,6 +127,18 @@ export interface OpenPlace {
   readonly offset: number;
 }
 
+/** A file whose size the kernel may have wrong. It must be used at once. */
+export interface StaleFile {
+  /** The true size, if the file is open and the kernel may have a smaller one because a truncation was lost. */
+  readonly uncutSize: number | undefined;
+  /** Reads one byte of the open file. Resolves to undefined past its end. @throws OperatingError EIO */
+  byteAt(offset: number): Promise<number | undefined>;
+  /** Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost. */
+  lacks(start: number, end: number): boolean;
+  /** Returns a name of the file, unless it is open or none is known. */
+  closedEntry(): Promise<{ readonly parent: Ino; readonly name: string } | undefined>;
+}
+
 export interface Namespace {
   /** Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more than the lookup. */
   lookup(parent: Ino, name: string, caller: Caller): Awaitable<Attributes | undefined>;
@@ -185,8 +197,10 @@ export interface Namespace {
 
   /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
   openForWriting(ino: Ino): boolean;
-  /** Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold changes that a lock refuses. */
+  /** Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold refused changes. */
   distrustsCache?(ino: Ino): boolean;
+  /** Returns undefined unless a failed write may have left the kernel with a wrong size for this file. */
+  staleFile?(ino: Ino): StaleFile | undefined;
   /** Returns true if the file that was just opened is empty, and one of its quotas has little room. */
   startsNearQuota?(ino: Ino): boolean;
   /** True if a write would probably be refused now for lack of space. */

@@ -7,13 +7,17 @@
  * - If the lost write-back grew the file, a commit past the stored end must supply all the missing bytes.
  * - Once every writer has known of the error for CONTINUE_AFTER_MS, a commit may leave a hole there instead.
  * - If the lost write-back truncated the file, a commit must truncate at least as far.
+ * - The zeros with which the kernel pads a page do not supply missing bytes.
  * - The rules end when the bytes were supplied, the file was truncated, or the kernel has forgotten the inode.
  *
  * The hole is allowed for logs, which continue after any error. A program that gives up must not leave one: it may still flush its buffers
  * on close, and a download that resumes later trusts the file's size and would never notice the zeros.
+ *
+ * Readers must not get those zeros either, so the front end asks `lacks` before it answers them.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
+import { KiB } from '../../base/limits.js';
 import { NO_PLACE } from '../../base/data/slot-table.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { Ino } from '../api/namespace.js';
@@ -23,12 +27,16 @@ import type { Unsaved } from '../inodes/unsaved.js';
 
 /** A writer that continues this long after an error does so deliberately. By then the kernel has also sent all earlier writes. */
 const CONTINUE_AFTER_MS = 30_000;
+/** The largest page size of a kernel. */
+const PAGE_BYTES_MAX = 64 * KiB;
 
 interface StaleSize {
   /** The offset at which the lost write-back truncated the file, or Infinity. */
   readonly cutOffset: number;
-  /** The size that the kernel believes the file to have. */
+  /** The size that the lost writes would have given the file. */
   readonly end: number;
+  /** The kernel's size is at most this or the true one. It leaves out a write that was refused before the kernel had counted it. */
+  readonly kernelEnd: number;
   /** The place of its record in `Unsaved`. A daemon that takes the mount over faces the same kernel cache. */
   readonly place: number;
   /** The monotonic time at which each handle received the error. After a takeover, the handles receive it again. */
@@ -37,6 +45,8 @@ interface StaleSize {
 
 export class StaleSizes {
   readonly #lost = new Map<Ino, StaleSize>();
+  /** The write buffers that have only the kernel's padding in place of the lost bytes. */
+  readonly #padded = new WeakSet<WriteBuffer>();
   readonly #unsaved: Unsaved;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
 
@@ -45,10 +55,10 @@ export class StaleSizes {
     this.#clock = clock;
   }
 
-  #set(ino: Ino, cutOffset: number, end: number): void {
+  #set(ino: Ino, cutOffset: number, end: number, kernelEnd: number): void {
     const before = this.#lost.get(ino);
     const place = this.#unsaved.put(before?.place ?? NO_PLACE, { ino, state: 'stale-size', cutOffset, end, known: false });
-    this.#lost.set(ino, { cutOffset, end, place, reported: before?.reported ?? new WeakMap<OpenFile, number>() });
+    this.#lost.set(ino, { cutOffset, end, kernelEnd, place, reported: before?.reported ?? new WeakMap<OpenFile, number>() });
   }
 
   #delete(ino: Ino): void {
@@ -57,24 +67,62 @@ export class StaleSizes {
   }
 
   /** Records lost changes: these write buffers, newest last, or a refused write up to `end`. */
-  add(active: ActiveInode, writeBuffers: readonly WriteBuffer[], end = writeBuffers.at(-1)?.size ?? 0): void {
+  add(active: ActiveInode, writeBuffers: readonly WriteBuffer[], end = writeBuffers.at(-1)?.size ?? 0, kernelEnd = end): void {
     const { ino, row, committing } = active;
     const size = committing !== undefined && writeBuffers.includes(committing) ? row.size : sizeToCome(active);
-    this.lost({ ino, size }, Math.min(...writeBuffers.map((writeBuffer) => writeBuffer.cutOffset)), end);
+    this.lost({ ino, size }, Math.min(...writeBuffers.map((writeBuffer) => writeBuffer.cutOffset)), end, kernelEnd);
   }
 
   /** Records lost changes that truncated the file at `cutOffset` (or Infinity) and gave it the size `end`. */
-  lost({ ino, size }: Pick<InodeRow, 'ino' | 'size'>, cutOffset: number, end: number): void {
+  lost({ ino, size }: Pick<InodeRow, 'ino' | 'size'>, cutOffset: number, end: number, kernelEnd = end): void {
     const before = this.#lost.get(ino);
     const cut = Math.min(before?.cutOffset ?? Infinity, cutOffset);
     const longest = Math.max(end, before?.end ?? 0);
-    if (cut < size || longest > size) this.#set(ino, cut, longest);
+    if (cut < size || longest > size) this.#set(ino, cut, longest, Math.max(kernelEnd, before?.kernelEnd ?? 0));
   }
 
   /** Handles a truncation, which also sets the kernel's size. Lost bytes past the new end no longer matter. */
   truncated(active: ActiveInode, size: number): void {
     const lost = this.#lost.get(active.ino);
-    if (lost !== undefined && size <= Math.min(sizeToCome(active), lost.cutOffset)) this.#delete(active.ino);
+    if (lost === undefined) return;
+    if (size <= Math.min(sizeToCome(active), lost.cutOffset)) this.#delete(active.ino);
+    else this.#set(active.ino, lost.cutOffset, lost.end, Math.min(lost.end, size));
+  }
+
+  /**
+   * Examines pages from the kernel's cache. If the lost range lies within one page, an append after it arrives with that whole page, and
+   * so seems to supply the range.
+   */
+  wrotePages({ ino, row }: ActiveInode, writeBuffer: WriteBuffer, offset: number, data: Uint8Array): void {
+    const kernelEnd = this.#lost.get(ino)?.kernelEnd;
+    if (kernelEnd === undefined || kernelEnd <= row.size || kernelEnd - row.size >= PAGE_BYTES_MAX) return;
+    if (offset > row.size || offset + data.length <= kernelEnd) return;
+    const supplied = data.subarray(row.size - offset, kernelEnd - offset);
+    if (supplied.every((byte) => byte === 0)) this.#padded.add(writeBuffer);
+    else this.#padded.delete(writeBuffer);
+  }
+
+  /** See `StaleFile.lacks`. */
+  lacks(active: ActiveInode, start: number, end: number): boolean {
+    const { ino, committing, current } = active;
+    const lost = this.#lost.get(ino);
+    if (lost === undefined) return false;
+    const hasWrites = [committing, current].some((writeBuffer) => writeBuffer !== undefined && writeBuffer.ranges.size > 0);
+    // Writes that followed a lost truncation lie on top of the old content until their commit is refused.
+    if (hasWrites && this.hasLostTruncation(active)) return true;
+    const from = Math.max(start, Math.min(sizeToCome(active), current?.cutOffset ?? Infinity));
+    const to = Math.min(end, lost.kernelEnd);
+    return from < to && (current === undefined || !this.#supplies(current, from, to));
+  }
+
+  /** Returns true if the file keeps content that the kernel has cut off. */
+  hasLostTruncation({ ino, row, committing, current }: ActiveInode): boolean {
+    const kept = Math.min(row.size, committing?.cutOffset ?? Infinity, current?.cutOffset ?? Infinity);
+    return (this.#lost.get(ino)?.cutOffset ?? Infinity) < kept;
+  }
+
+  #supplies(writeBuffer: WriteBuffer, start: number, end: number): boolean {
+    return isCovered(writeBuffer, start, end) && !this.#padded.has(writeBuffer);
   }
 
   /**
@@ -83,11 +131,11 @@ export class StaleSizes {
    */
   asking(active: ActiveInode): () => void {
     const { ino, sequence, top, size } = active;
-    const { cutOffset, end } = this.#lost.get(ino) ?? { cutOffset: Infinity, end: size };
+    const { cutOffset, end, kernelEnd } = this.#lost.get(ino) ?? { cutOffset: Infinity, end: size, kernelEnd: size };
     return () => {
       if (top === undefined && active.sequence === sequence + 1) this.forget(ino);
       // A truncation in several steps may have been applied in part.
-      this.lost(active.row, cutOffset, end);
+      this.lost(active.row, cutOffset, end, kernelEnd);
     };
   }
 
@@ -131,12 +179,12 @@ export class StaleSizes {
     const kept = Math.min(row.size, writeBuffer.cutOffset);
     if (lost.cutOffset < kept) refuse(active, `a truncation to ${lost.cutOffset} bytes was lost`);
     const needed = Math.min(lost.end, writeBuffer.size);
-    if (kept < needed && !isCovered(writeBuffer, kept, needed) && !this.#continues(active, lost))
+    if (kept < needed && !this.#supplies(writeBuffer, kept, needed) && !this.#continues(active, lost))
       refuse(active, `bytes ${kept} to ${needed} were lost`);
     // If the kernel truncated too, its size is that of the write buffer.
     const end = writeBuffer.cutOffset < lost.end ? writeBuffer.size : lost.end;
     if (end <= writeBuffer.size) this.#delete(ino);
-    else this.#set(ino, Infinity, end);
+    else this.#set(ino, Infinity, end, lost.kernelEnd);
   }
 
   /**

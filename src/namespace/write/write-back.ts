@@ -137,7 +137,7 @@ export class WriteBack {
     if (error !== undefined) {
       // The program learns that just this write failed, so the earlier ones stay. A file that is being replaced keeps its old content.
       const failsAlone = caller.writesThrough === true && refused === undefined && !this.isReplacing(active);
-      if (!failsAlone) this.refused(active, offset + data.length, error);
+      if (!failsAlone) this.refused(active, offset + data.length, error, caller);
       throw error;
     }
     const writeBuffer = this.open(active);
@@ -145,6 +145,7 @@ export class WriteBack {
     const full = writeBuffer.write(offset, data);
     if (writeBuffer.size > size) this.changed(active);
     this.#options.unsaved.wrote(active, writeBuffer, offset, offset + data.length);
+    if (caller.writesFromCache === true) this.staleSizes.wrotePages(active, writeBuffer, offset, data);
     if (caller.writesThrough === true) this.#dateWrite(active, caller);
     else if (caller.datesContent !== true && !writeBuffer.mtimeGiven)
       writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
@@ -167,10 +168,11 @@ export class WriteBack {
   }
 
   /** Handles a refused write up to `end`. Neither the uncommitted writes before it nor later ones may commit without it. */
-  refused(active: ActiveInode, end: number, error: OperatingError): void {
+  refused(active: ActiveInode, end: number, error: OperatingError, caller?: Caller): void {
     if (active.current === undefined) this.#reportError(active, error);
     else this.poison(active, active.current, error);
-    this.staleSizes.add(active, [], end);
+    // Only a cached write has changed the kernel's size before it arrives.
+    this.staleSizes.add(active, [], end, caller?.writesFromCache === true ? end : 0);
   }
 
   /**

@@ -51,11 +51,17 @@ export async function clearPrivileges(context: Context, request: Request, ino = 
 }
 
 export function attributeOperations(context: Context): Map<number, Operation> {
-  const { namespace, outbox, validity } = context;
+  const { namespace, outbox, validity, staleFiles } = context;
+
+  /** Passes attributes on once the kernel's own size of the file is no longer being raised. */
+  function whenSized(ino: Ino, attributes: Awaitable<Attributes>, answer: (attributes: Attributes) => void): Awaitable<void> {
+    return when(attributes, (found) => when(staleFiles.raised(ino), () => answer(found)));
+  }
 
   function getattr(request: Request): Awaitable<void> {
     const { flags, handle } = decodeGetattr(request);
-    return when((flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle), (attributes) => {
+    const found = (flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle);
+    return whenSized(request.ino, found, (attributes) => {
       encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, validity);
     });
   }
@@ -75,7 +81,7 @@ export function attributeOperations(context: Context): Map<number, Operation> {
 
   function statx(request: Request): Awaitable<void> {
     decodeStatx(request);
-    return when(namespace.getattr(request.ino), (attributes) => {
+    return whenSized(request.ino, namespace.getattr(request.ino), (attributes) => {
       encodeStatx(outbox.memory, outbox.reserve(request, STATX_OUT_BYTES), attributes, validity);
     });
   }
@@ -85,7 +91,7 @@ export function attributeOperations(context: Context): Map<number, Operation> {
     const kills = (killPrivileges || asked.uid !== undefined || asked.gid !== undefined) && asked.mode === undefined;
     return when(kills ? modeWithoutPrivileges(namespace, request.ino, request) : undefined, (mode) => {
       const change = mode === undefined ? asked : { ...asked, mode };
-      return when(namespace.setattr(request.ino, change, request, handle), (attributes) => {
+      return whenSized(request.ino, namespace.setattr(request.ino, change, request, handle), (attributes) => {
         encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, unorderedValidity(context));
       });
     });

@@ -7,6 +7,7 @@ import type { Validity } from '../wire/encode.js';
 import type { MountState } from '../session/mount-state.js';
 import type { Outbox } from '../session/outbox.js';
 import type { Priming } from '../cache/priming.js';
+import type { StaleFiles } from '../cache/stale-files.js';
 import type { RequestMeters } from '../session/meters.js';
 import type { InitFlagName } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
@@ -29,6 +30,7 @@ export interface Context {
   readonly retries: Retries;
   /** Must be informed of every file that is opened. */
   readonly priming: Priming;
+  readonly staleFiles: StaleFiles;
   /** The names that the object store has changed behind the kernel's caches. */
   readonly outdated: Pick<OutdatedCaches, 'inUse' | 'has' | 'renamed'>;
   /** Supplies the `user.ostraka.…` attributes. */

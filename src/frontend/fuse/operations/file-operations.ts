@@ -10,6 +10,7 @@ import { createsExclusively, opensWriteOnly, opensForWrite } from '../../../name
 import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
+import { readsForWrite, wrongSizeError } from '../cache/stale-files.js';
 import { isControlInode } from '../session/control-directory.js';
 import { isSnapshotInode } from '../session/snapshot-directory.js';
 import {
@@ -18,8 +19,10 @@ import {
   decodeFsync,
   decodeOpen,
   decodeRead,
+  decodeReadFlags,
   decodeTmpfile,
   decodeWrite,
+  type ReadIn,
   type WriteIn,
 } from '../wire/decode.js';
 import { encodeEntry, encodeOpen, encodeSize } from '../wire/encode.js';
@@ -54,6 +57,15 @@ function cachingOf(context: Context, ino: Ino, flags: number): number {
   return kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags));
 }
 
+/** Corrects the kernel's size of a file that is being opened after a failed write. Returns false if the size may stay too small. */
+function correctSize(context: Context, ino: Ino): Awaitable<boolean> {
+  // Without the write-back cache, the kernel asks for the size again once it has dropped the attributes.
+  if (context.awaitsInvalidation(ino) && !context.hasFlag('WRITEBACK_CACHE')) return context.dropAttributes(ino).then(() => true);
+  // The first raise may have failed, or been overtaken by the truncation that the kernel was still applying.
+  context.staleFiles.raiseSize(ino);
+  return context.staleFiles.raised(ino);
+}
+
 /** The operations that create and release file handles. */
 export function openOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, validity, state, priming } = context;
@@ -61,16 +73,22 @@ export function openOperations(context: Context): Map<number, Operation> {
   function open(request: Request): Awaitable<void> {
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
-    return when(cleared, () =>
-      when(namespace.open(request.ino, flags, request), (handle) => {
-        // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
-        if (!isSnapshotInode(request.ino)) {
-          state.opened(handle, request.ino, flags, false, request.number());
-          priming.opened(request.ino, handle, flags);
-        }
-        encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino, flags));
-      }),
-    );
+    const opened = when(cleared, () => namespace.open(request.ino, flags, request));
+    return when(opened, (handle) => when(correctSize(context, request.ino), (isCorrect) => answerOpen(request, handle, flags, isCorrect)));
+  }
+
+  /** A writer gets its handle even if the size is wrong, because it may be about to replace the content. */
+  function answerOpen(request: Request, handle: Handle, flags: number, hasCorrectSize: boolean): Awaitable<void> {
+    if (!hasCorrectSize && !opensForWrite(flags))
+      return when(namespace.release(request.ino, handle), () => {
+        throw wrongSizeError();
+      });
+    // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
+    if (!isSnapshotInode(request.ino)) {
+      state.opened(handle, request.ino, flags, false, request.number());
+      priming.opened(request.ino, handle, flags);
+    }
+    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino, flags));
   }
 
   function create(request: Request): Awaitable<void> {
@@ -139,13 +157,20 @@ export function openOperations(context: Context): Map<number, Operation> {
 }
 
 export function fileOperations(context: Context): Map<number, Operation> {
-  const { namespace, outbox, meters } = context;
+  const { namespace, outbox, meters, staleFiles } = context;
 
   function read(request: Request): Awaitable<void> {
-    const { handle, offset, bytes } = decodeRead(request);
-    request.brief = bytes <= READ_ALONE_BYTES_MAX;
+    const asked = decodeRead(request);
+    request.brief = asked.bytes <= READ_ALONE_BYTES_MAX;
+    if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) return readNow(request, asked, false);
+    return readsForWrite(decodeReadFlags(request), request.pid).then((isForWrite) => readNow(request, asked, isForWrite));
+  }
+
+  function readNow(request: Request, { handle, offset, bytes }: ReadIn, isForWrite: boolean): Awaitable<void> {
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
+        // This is checked last, because a write may fail while the read waits for a disk.
+        if (!isForWrite) staleFiles.check(request.ino, offset, offset + bytes);
         const total = lengthOf(content.pieces);
         assert(total <= bytes, 'a read returned more bytes than were requested');
         outbox.pieces(request, content.pieces);

@@ -12,13 +12,15 @@ const COPY_BYTES_MAX = 2 ** 32 - 4096;
 const FALLOCATE_BITS = FallocateBit.KEEP_SIZE | FallocateBit.PUNCH_HOLE | FallocateBit.ZERO_RANGE;
 
 export function rangeOperations(context: Context): Map<number, Operation> {
-  const { namespace, outbox } = context;
+  const { namespace, outbox, staleFiles } = context;
 
   async function lseek(request: Request): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
     if (whence !== Whence.DATA && whence !== Whence.HOLE) throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
     // Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first.
     if (namespace.openForWriting(request.ino)) await context.dropPages(request.ino);
+    // A program that copies the file would take lost bytes at its end for a hole.
+    staleFiles.check(request.ino, offset, Infinity);
     const found = await namespace.seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
   }
@@ -42,6 +44,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     const source = { ino: request.ino, handle, offset };
     const target = { ino: targetIno, handle: targetHandle, offset: targetOffset };
     if (request.uid !== 0) await clearPrivileges(context, request, targetIno);
+    staleFiles.check(request.ino, offset, offset + bytes);
     return namespace.copyRange(source, target, Math.min(bytes, bytesMax), request);
   }
 

@@ -19,6 +19,7 @@ import type {
   Namespace,
   OpenPlace,
   RenameFlags,
+  StaleFile,
 } from '../../../namespace/api/namespace.js';
 import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
 import { isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
@@ -185,6 +186,10 @@ export class ControlNamespace implements Namespace {
 
   distrustsCache(ino: Ino): boolean {
     return this.#below.distrustsCache?.(ino) === true;
+  }
+
+  staleFile(ino: Ino): StaleFile | undefined {
+    return this.#below.staleFile?.(ino);
   }
 
   startsNearQuota(ino: Ino): boolean {

@@ -222,6 +222,11 @@ export function decodeRead(request: Request): ReadIn {
   return { handle: request.u64(0), offset: request.place(8), bytes: request.u32(16) };
 }
 
+/** Returns the flags of the descriptor for which a READ is sent. */
+export function decodeReadFlags(request: Request): number {
+  return request.u32(32);
+}
+
 export interface WriteIn {
   readonly handle: number;
   readonly offset: number;

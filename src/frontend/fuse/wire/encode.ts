@@ -239,13 +239,20 @@ export function encodeInvalidateInode(ino: Ino, offset: number, bytes: number): 
 }
 
 /** Notification: the `bytes` that the caller puts at the returned offset are the beginning of an inode's content, and go into the page cache. */
-export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number): number {
+export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number, offset = 0): number {
   const body = encodeHeader(out, at, OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes, -Notify.STORE, 0, 0);
   putU64(out, body, ino);
-  putU64(out, body + 8, 0);
+  putU64(out, body + 8, offset);
   putU32(out, body + 16, bytes);
   putU32(out, body + 20, 0);
   return body + STORE_OUT_BYTES;
+}
+
+/** Notification: puts one byte into an inode's cache. If it lies past the kernel's end of the file, that end moves. */
+export function encodeStoreByte(ino: Ino, offset: number, byte: number): Buffer {
+  const out = Buffer.alloc(OUT_HEADER_BYTES + STORE_OUT_BYTES + 1);
+  out[encodeStore(out, 0, ino, 1, offset)] = byte;
+  return out;
 }
 
 /**

@@ -1,0 +1,39 @@
+/** Describes a file with a stale size (../write/stale-sizes.ts) to the front end, which keeps readers from the lost bytes. */
+import { Buffer } from 'node:buffer';
+import type { Ino, StaleFile } from '../api/namespace.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import type { Reader } from '../read/reader.js';
+import { nameOf } from '../transactions/entry-names.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { WriteBack } from '../write/write-back.js';
+
+interface Parts {
+  readonly metadataStore: MetadataStore;
+  readonly activeInodes: ActiveInodes;
+  readonly writeBack: WriteBack;
+  readonly reader: Reader;
+}
+
+/** See `Namespace.staleFile`. */
+export function staleFileOf(ino: Ino, { metadataStore, activeInodes, writeBack, reader }: Parts): StaleFile | undefined {
+  const { staleSizes } = writeBack;
+  if (!staleSizes.has(ino)) return undefined;
+  const file = activeInodes.get(ino)?.handles[0];
+  return {
+    uncutSize: file !== undefined && staleSizes.hasLostTruncation(file.active) ? file.active.size : undefined,
+    lacks: (start, end) => file !== undefined && staleSizes.lacks(file.active, start, end),
+    async byteAt(offset) {
+      if (file === undefined) return undefined;
+      const content = await reader.read(file, offset, 1);
+      const [byte] = Buffer.concat(content.pieces);
+      content.release();
+      return byte;
+    },
+    async closedEntry() {
+      if (file !== undefined) return undefined;
+      const row = await activeInodes.row(ino);
+      const name = await nameOf(metadataStore.index, row);
+      return name === undefined ? undefined : { parent: row.parent, name };
+    },
+  };
+}

@@ -1,0 +1,141 @@
+/**
+ * Tests that a program which opens a file after a failed write gets the committed content at the committed size, or an error (I6). Another
+ * program keeps the file open, so that the kernel cannot forget the size that the lost write gave it.
+ */
+import t, { type Test } from 'tap';
+import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { ignoreFailure } from '../../../src/base/errors.js';
+import { MiB } from '../../../src/base/limits.js';
+import { pattern } from '../../namespace/fixture.js';
+import { TestPool, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+
+/** The file is mostly a hole, so that even a shorter content needs more of its quota. */
+const HEAD = pattern(8192, 1);
+const TAIL = pattern(100, 5);
+const TAIL_OFFSET = 3 * MiB;
+const OLD = Buffer.concat([HEAD, Buffer.alloc(TAIL_OFFSET - HEAD.length), TAIL]);
+
+/** Each program copies the file `source` to the file `target` in its own way, and fails if a call fails. */
+const PYTHON_READERS = {
+  read: 'data = open(source, "rb").read()',
+  'read, opened for writing too': 'data = open(source, "r+b").read()',
+  mmap: 'file = open(source, "rb"); data = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)[:]',
+  'stat and read': 'size = os.stat(source).st_size; data = open(source, "rb").read(size); data += bytes(size - len(data))',
+};
+
+/** Replaces a file through the kernel's cache, and ignores every error, as a careless program does. */
+async function replace(path: string, content: Buffer): Promise<void> {
+  const file = await open(path, 'r+');
+  await file.truncate(0);
+  await file.write(content).catch(ignoreFailure);
+  await file.close().catch(ignoreFailure);
+}
+
+async function append(path: string, content: Buffer): Promise<void> {
+  const file = await open(path, 'a+');
+  await file.write(content).catch(ignoreFailure);
+  await file.close().catch(ignoreFailure);
+}
+
+/** Each exceeds the quota. `shortens` is true if the kernel's size ends up below the true one, which can be corrected. */
+const REFUSALS = [
+  { name: 'a longer content', shortens: false, write: (path: string) => replace(path, pattern(5 * MiB, 2)) },
+  { name: 'a shorter content', shortens: true, write: (path: string) => replace(path, pattern(2 * MiB, 3)) },
+  { name: 'an append', shortens: false, write: (path: string) => append(path, pattern(MiB, 4)) },
+];
+
+async function fileOverQuota(pool: TestPool, folder: string): Promise<string> {
+  await mkdir(pool.at(folder));
+  const path = join(pool.at(folder), 'file');
+  const file = await open(path, 'w');
+  await file.write(HEAD);
+  await file.write(TAIL, 0, TAIL.length, TAIL_OFFSET);
+  await file.close();
+  await pool.ostraka(['quota', 'set', pool.at(folder), '--bytes', '4K']);
+  return path;
+}
+
+/** Returns the readers that got the file, and fails the test if one got anything else without an error. */
+async function readEveryWay(test: Test, pool: TestPool, source: string): Promise<string[]> {
+  const outside = join(pool.root, 'copy');
+  const inside = pool.at('copy');
+  const python = (code: string): string[] => [
+    'python3',
+    '-c',
+    `import mmap, os, sys; source = sys.argv[1]; ${code}; open(sys.argv[2], "wb").write(data)`,
+  ];
+  const readers = [
+    ...Object.entries(PYTHON_READERS).map(([name, code]) => ({ name, command: python(code), target: outside })),
+    { name: 'cp to another file system', command: ['cp'], target: outside },
+    { name: 'cp within the pool', command: ['cp'], target: inside },
+  ];
+  const served: string[] = [];
+  for (const { name, command, target } of readers) {
+    await rm(target, { force: true });
+    const { code } = await run('env', [...command, source, target], { mayFail: true, cwd: pool.root });
+    if (code !== 0) continue;
+    const got = await readFile(target);
+    test.ok(got.equals(OLD), `${name}: ${got.length} of ${OLD.length} bytes`);
+    served.push(name);
+  }
+  return served;
+}
+
+async function isIntact(path: string, content: Buffer): Promise<boolean> {
+  const got = await readFile(path).catch(ignoreFailure);
+  return got?.equals(content) === true;
+}
+
+const MOUNTS = [
+  { name: 'with the write-back cache', options: [], ownsSizes: true },
+  { name: 'with the protocol of Linux 5.4', options: [], ownsSizes: true, preload: './old-kernel-target.js' },
+  { name: 'after a takeover', options: [], ownsSizes: true, restarts: true },
+  { name: 'with writethrough', options: ['-o', 'writethrough'], ownsSizes: false },
+  { name: 'with fuse-native', options: ['--binding', 'fuse-native'], ownsSizes: false },
+];
+
+for (const { name, options, ownsSizes, preload, restarts } of MOUNTS)
+  t.test(name, async (t) => {
+    const pool = await TestPool.create(t, { disks: 3 });
+    if (preload !== undefined) pool.env.NODE_OPTIONS = `--import=${new URL(preload, import.meta.url).href}`;
+    await pool.mount(...options);
+    for (const [index, refusal] of REFUSALS.entries())
+      await t.test(refusal.name, async (t) => {
+        const path = await fileOverQuota(pool, `folder-${index}`);
+        const holder = await open(path, 'r');
+        try {
+          await refusal.write(path);
+          if (restarts === true) await pool.ostraka(['restart', pool.name]);
+          if (refusal.shortens) t.equal((await stat(path)).size, OLD.length, 'the size is corrected');
+          const served = await readEveryWay(t, pool, path);
+          if (refusal.shortens || !ownsSizes) t.equal(served.length, 6, `every reader gets the file: ${served.join(', ')}`);
+        } finally {
+          await holder.close().catch(ignoreFailure);
+        }
+        await until('the file can be read once it is closed', () => isIntact(path, OLD));
+      });
+    await pool.unmount();
+  });
+
+t.test('the lost range lies within one page', async (t) => {
+  const pool = await TestPool.create(t, { disks: 3 });
+  await pool.mount();
+  const path = await fileOverQuota(pool, 'logs');
+  const holder = await open(path, 'r');
+  t.teardown(() => holder.close().catch(ignoreFailure));
+  await append(path, Buffer.from('lost'));
+  await pool.ostraka(['quota', 'set', pool.at('logs'), '--bytes', '100M']);
+
+  await append(path, Buffer.from('after the gap'));
+  t.same(await readEveryWay(t, pool, path), [], 'the zeros with which the kernel padded the page are not committed');
+
+  const again = Buffer.from('lost, and after the gap');
+  const writer = await open(path, 'r+');
+  await writer.write(again, 0, again.length, OLD.length);
+  await writer.close();
+  t.ok(await isIntact(path, Buffer.concat([OLD, again])), 'the range can be written again');
+  await holder.close();
+  await pool.unmount();
+});
