@@ -20,11 +20,17 @@ export const COLLECT_WAITING_MAX = 4096;
 export const PACE_IDLE_MS = 200;
 /** How often a sleeping job checks whether the pool is idle again. */
 export const PACE_SLEEP_MS = 50;
-/** The share of time that scrub, drain and rebalance take in a busy pool. It leaves the 99th percentile of latency unchanged. */
+/** Shorter pauses are added up, because a timer would stretch each to a millisecond or more. */
+export const PACE_SLEEP_MS_MIN = 2;
+/** Up to this load, a job runs at full speed. A player or a light reader stays near it, although its requests wait behind the job. */
+export const PACE_LIGHT_LOAD = 0.3;
+/** From this load on, the users want all that the pool can do, and a job takes only its least share of the time. */
+export const PACE_HEAVY_LOAD = 0.8;
+/** The least share of scrub and rebalance, and that of a job with low priority. It leaves the 99th percentile of latency unchanged. */
 export const PACE_SHARE = 0.01;
-/** The share for heal, which is larger because heal restores redundancy. Blobs with no redundancy left are rebuilt at full speed. */
+/** The least share of heal and drain, which restore or keep redundancy. Blobs with no redundancy left are rebuilt at full speed. */
 export const HEAL_SHARE = 0.2;
-/** The share for a conversion, and for a deduplication that the operator starts. They may have to read a whole pool that is never idle. */
+/** The least share of a conversion, and of a deduplication that the operator starts. They may have to read a whole pool that is never idle. */
 export const CONVERT_SHARE = 0.1;
 /** A conversion ends after this many passes without progress. The second converts the blobs whose extents changed during the first. */
 export const CONVERT_IDLE_PASSES_MAX = 2;

@@ -24,6 +24,8 @@ export const AWAITING_FILES_COUNTED = 50_000;
  * worst, and no longer adds a blob's shards on offline disks to its bad ones.
  */
 export const ENDANGERED_LOOKUPS_MAX = 10_000;
+/** How long one report may read badly damaged blobs to find out whether they are lost. A failing disk takes seconds for a bad sector. */
+export const LOSS_EXAMINATION_MS = 2000;
 
 /** The status lists this many of the fullest quotas. Each has four series in the metrics, and takes about 200 bytes. */
 export const STATUS_QUOTAS_MAX = 100;

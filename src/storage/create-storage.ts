@@ -16,6 +16,7 @@ import { Inspector } from './operations/inspector.js';
 import { MISSING, missingShards } from './format/location-codec.js';
 import { Moves } from './operations/moves.js';
 import { Pool, presentShards, type StorageOptions } from './disks/pool.js';
+import { Readability } from './operations/readability.js';
 import { Reader } from './operations/reader.js';
 import { geometryOf, recordSeeds, shardBytesOf } from './format/record.js';
 import { Rebuilder } from './operations/rebuilder.js';
@@ -56,6 +57,7 @@ class BlobStorage implements Storage {
   readonly smallBytesMax: number;
   readonly #pool: Pool;
   readonly #reader: Reader;
+  readonly #readability: Readability;
   readonly #buffers: StoredBuffers;
   readonly #encoder: Encoder;
   readonly #decoder: Decoder;
@@ -90,6 +92,7 @@ class BlobStorage implements Storage {
     this.#buffers = new StoredBuffers(options.clock);
     this.#encoder = new Encoder({ codec, buffers: this.#buffers, keys, random, mayCompress });
     this.#decoder = new Decoder(this.#pool, this.#reader, codec, this.#buffers);
+    this.#readability = new Readability(this.#pool, this.#reader, this.#decoder);
     this.#writer = new Writer(this.#pool, (bytes) => {
       this.#syncer.writtenBytes += bytes;
     });
@@ -212,6 +215,10 @@ class BlobStorage implements Storage {
 
   verify(location: Location): Promise<boolean> {
     return this.#runOn(location, async () => (await this.#reader.goodShards(location, presentShards(location))).length >= location.k);
+  }
+
+  isReadable(location: Location, fresh = false): Promise<boolean> {
+    return this.#runOn(location, () => this.#readability.isReadable(location, fresh));
   }
 
   async sync(): Promise<boolean> {

@@ -69,6 +69,8 @@ export const DAMAGED_BYTES_MAX = 64 * MiB;
 export const DISCARDED_BLOBS_MAX = 1024;
 /** The number of damaged shards that are remembered so as not to report them again. A repeated report does no harm. */
 export const DAMAGE_REPORTS_MAX = 16_384;
+/** The badly damaged blobs of which storage remembers whether they can be read. One that it has forgotten is read again. */
+export const READABILITY_VERDICTS_MAX = 16_384;
 /** Blobs whose moves after failed syncs are remembered. UNSYNCED_BYTES_MAX of the smallest coded blobs is a quarter of this. */
 export const MOVED_BLOBS_MAX = 16_384;
 /** The number of blobs that are rewritten at once after a failed sync. Each has its content in memory. */

@@ -23,7 +23,7 @@ export interface JobFigures {
   readonly disks: readonly DiskCounts[];
 }
 
-async function age(pool: TestPool, mebibytes: number): Promise<void> {
+export async function age(pool: TestPool, mebibytes: number): Promise<void> {
   const client = await buildClient(pool.root);
   const run = (...args: (string | number)[]) => measure(client, [], LIMIT_SECONDS, args.map(String));
   for (let generation = 0; generation < GENERATIONS; generation++) {
@@ -39,7 +39,7 @@ async function age(pool: TestPool, mebibytes: number): Promise<void> {
 const moved = (disks: readonly DiskCounts[]): number => disks.reduce((sum, disk) => sum + disk.readBytes + disk.writtenBytes, 0);
 
 /** Leaves out the start of the commands and their final checks, which take as long for a full disk. */
-async function watched(disks: RotatingDisks, job: string, work: () => Promise<void>): Promise<JobFigures> {
+export async function watched(disks: RotatingDisks, job: string, work: () => Promise<void>): Promise<JobFigures> {
   const before = await disks.counts();
   const startBytes = await disks.movedBytes();
   const samples: { ms: number; bytes: number }[] = [];

@@ -3,7 +3,8 @@
  * creating a 4 KiB file, alternately with and without a scrub. It also compares the rebuild rate of a lost disk with the write rate of one
  * disk (heal.ts). The pool uses six directories on one real disk, and the figures are printed and written to bench-results/durability.json.
  *
- * With `--rotating [--checkout DIRECTORY]` it measures scrub, heal and drain on an aged pool instead (aged-pool.ts).
+ * With `--rotating [--checkout DIRECTORY]` it measures scrub, heal and drain on an aged pool instead (aged-pool.ts). With
+ * `--rotating --users` it measures scrub and drain beside light and heavy readers on such a pool (paced-jobs.ts).
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -13,6 +14,7 @@ import { TestPool, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { agedPoolTable, measureAgedPool } from './aged-pool.js';
 import { healRounds, medianOf } from './heal.js';
+import { measurePacedJobs, pacedJobsTable } from './paced-jobs.js';
 import { withTeardown } from './subjects/teardown.js';
 import { load, percentile, type Sample } from './workloads/user.js';
 
@@ -21,6 +23,7 @@ const { values } = parseArgs({
     quick: { type: 'boolean', default: false },
     'heal-only': { type: 'boolean', default: false },
     rotating: { type: 'boolean', default: false },
+    users: { type: 'boolean', default: false },
     checkout: { type: 'string' },
   },
 });
@@ -96,6 +99,11 @@ async function onDirectories(t: Teardown): Promise<object> {
 
 async function onRotatingDisks(t: Teardown): Promise<object> {
   const program = values.checkout === undefined ? undefined : resolve(values.checkout, 'dist/src/cli/main.js');
+  if (values.users) {
+    const paced = await measurePacedJobs(t, bigMiB, program);
+    process.stdout.write(pacedJobsTable(paced));
+    return { paced };
+  }
   const jobs = await measureAgedPool(t, bigMiB, program);
   process.stdout.write(agedPoolTable(jobs));
   return { jobs };

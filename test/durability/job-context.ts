@@ -41,7 +41,7 @@ export class TestContext implements JobContext {
 }
 
 /** The activity of an idle pool. */
-export const unused = { inFlight: 0, lastMs: -Infinity };
+export const unused = { inFlight: 0, lastMs: -Infinity, load: 0 };
 
 export class FakeDisks implements Disks {
   readonly out = new Set<number>();

@@ -198,6 +198,10 @@ export class MemoryStorage implements Storage {
     out.set(data.subarray(offset, offset + out.length));
   }
 
+  async isReadable(): Promise<boolean> {
+    return false;
+  }
+
   async verify(location: Location): Promise<boolean> {
     return this.blobs.has(location.blob);
   }

@@ -2,6 +2,8 @@
 import * as v from 'valibot';
 import { about, flag, texts, type Infer, text } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
+import type { JobOptions } from '../../durability/jobs/job.js';
+import { PRIORITIES, type Priority } from '../../durability/jobs/pace.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { resolvePlace } from '../../disk/places.js';
@@ -78,13 +80,17 @@ export const diskOperations = [
     summary: 'Start or cancel moving all shards off a disk',
     access: 'console',
     ...changing,
-    request: { disk, on: v.optional(flag, true) },
+    request: {
+      disk,
+      on: v.optional(flag, true),
+      priority: about('How far the drain gives way to users.', v.optional(v.picklist(PRIORITIES))),
+    },
     answer: diskAnswerSchema,
-    audit: { fields: ['disk', 'on'] },
+    audit: { fields: ['disk', 'on', 'priority'] },
     async run(host, request) {
       const members = await prepare(host);
       const member = await members.setDraining(memberNamed(host.pool, request.disk).number, request.on);
-      if (member.role === 'data' && request.on) await startDrain(host);
+      if (member.role === 'data' && request.on) await startDrain(host, request.priority);
       return answer(host.pool, member);
     },
   }),
@@ -192,16 +198,16 @@ function answer(pool: Pool, { number, id, role, state, voter, directory }: Membe
   return { disk: { number, id, role, state, voter, path: pool.diskSet.disk(number)?.directory ?? directory }, gone: false, warnings };
 }
 
-async function startDrain(host: Host): Promise<void> {
+async function startDrain(host: Host, priority?: Priority): Promise<void> {
   // The probe brings a read-only disk online, so that the drain can copy from it.
   await probeDisksNow(host);
-  await startJob(host.pool, 'drain');
+  await startJob(host.pool, 'drain', priority && { priority });
 }
 
 /** Starts a job if this daemon has that kind. A run that is in progress continues. */
-async function startJob(pool: Pool, kind: string): Promise<void> {
+async function startJob(pool: Pool, kind: string, options?: JobOptions): Promise<void> {
   try {
-    await pool.jobs.start(kind);
+    await pool.jobs.start(kind, options);
   } catch (error) {
     // The services also start heal and drain whenever there is work for them.
     if (!(error instanceof OperatingError)) throw error;

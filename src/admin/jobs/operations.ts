@@ -33,8 +33,8 @@ const findingSchema = v.object({
 
 /** Replaces the path by its inode, so that a run follows a directory that is renamed. @throws OperatingError EINVAL, ENOENT, ENOTDIR */
 async function dedupOptions(pool: Pool, { path, ...options }: JobOptions = {}): Promise<JobOptions> {
-  const unknown = Object.keys(options).find((name) => name !== 'rate' && name !== 'dryRun');
-  if (unknown !== undefined) refuse('EINVAL', `dedup has no option "${unknown}"`, 'Its options are path, dryRun and rate.');
+  const unknown = Object.keys(options).find((name) => !['rate', 'priority', 'dryRun'].includes(name));
+  if (unknown !== undefined) refuse('EINVAL', `dedup has no option "${unknown}"`, 'Its options are path, dryRun, rate and priority.');
   if (path === undefined) return options;
   if (typeof path !== 'string') refuse('EINVAL', 'the option "path" of dedup must be a text');
   if (path.split('/').find((name) => name !== '' && name !== '.') === CONTROL_NAME)
@@ -92,7 +92,8 @@ export const jobOperations = [
       kind: about('One of scrub, heal, drain, rebalance, convert, dedup, check, snapshot (an index backup) and export.', text),
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
       options: about(
-        '`rate` in bytes per second; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',
+        '`rate` in bytes per second and `priority` (low, normal or high), which a start also changes in a running job; ' +
+          'for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',
         v.optional(v.record(text, v.unknown())),
       ),
     },

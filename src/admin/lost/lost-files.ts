@@ -60,9 +60,9 @@ export async function changing<T>(pool: Pool, work: (open: (id: FileId) => Promi
   }
 }
 
-export async function lostBlobs({ index, namespace, services }: Pool): Promise<Set<BlobId>> {
+export async function lostBlobs({ index, storage, namespace, services }: Pool): Promise<Set<BlobId>> {
   if (services !== undefined) await namespace.loans.losses.refresh();
-  return knownLostBlobs(index, systemClock);
+  return knownLostBlobs({ index, storage }, systemClock);
 }
 
 /** Yields the files with extents in these blobs, in the order of their ids. */

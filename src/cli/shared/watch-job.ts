@@ -8,6 +8,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { parseRate, formatBytes } from '../../base/values/size.js';
+import { PRIORITIES, type Priority } from '../../durability/jobs/pace.js';
 import { type JobRun, isActive, type Job } from '../../durability/jobs/progress.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import type { ConvertResult } from '../../durability/repair/convert.js';
@@ -83,8 +84,20 @@ export async function watchJob<K extends Kind>(output: Output, client: Client, k
   }
 }
 
-/** The value is in bytes per second, and 0 means no limit. */
-export const RATE = {
+export const PRIORITY = {
+  '--priority <LEVEL>': { about: 'how far the job gives way to users; also changes a running job', choices: PRIORITIES },
+} as const;
+
+/** The paragraph of a job's help about its speed. @param leastPercent the job's share of the time in a pool that is never idle */
+export function paceHelp(leastPercent: number): string {
+  return `The job runs at full speed while users leave the pool idle for most of the time,
+and slows down to ${leastPercent} % of the time as they get busier. With --priority high it
+never slows down. With --priority low it gives way to every request.`;
+}
+
+/** The rate is in bytes per second, and 0 means no limit. */
+export const PACE = {
+  ...PRIORITY,
   '--rate <RATE>': { about: 'limit the rate, such as 50M or 50MB/s; 0 means no limit', collect: collectRate },
 } as const;
 
@@ -94,7 +107,10 @@ function collectRate(text: string): number {
   return rate;
 }
 
-export type Controls = Partial<Record<'pause' | 'resume' | 'cancel' | 'status' | 'watch', boolean>> & { readonly rate?: number };
+export type Controls = Partial<Record<'pause' | 'resume' | 'cancel' | 'status' | 'watch', boolean>> & {
+  readonly rate?: number;
+  readonly priority?: Priority;
+};
 
 const actionOf = (given: Controls): JobAction => (['pause', 'resume', 'cancel', 'status'] as const).find((each) => given[each]) ?? 'start';
 
@@ -106,7 +122,7 @@ export function waitsFor(given: Controls, { unmounted }: OpenedPool): boolean {
 interface Controlling extends Controls {
   readonly waits: boolean;
   readonly follows?: boolean;
-  /** The options of a start, besides the rate. */
+  /** The options of a start, besides the rate and the priority. */
   readonly options?: JobOptions;
   readonly onAccepted?: () => unknown;
 }
@@ -122,8 +138,11 @@ export async function controlJob<K extends Kind>(
   given: Controlling,
   print: (answer: JobOf<K>) => void | Promise<HealthSummary>,
 ): Promise<void> {
-  const [action, { rate, waits, follows }] = [actionOf(given), given];
-  const options = rate === undefined ? given.options : { ...given.options, rate: rate || null };
+  const { rate, priority, waits, follows } = given;
+  const action = actionOf(given);
+  if (priority !== undefined && action !== 'start') refuse('EINVAL', `--${action} and --priority exclude each other`);
+  const pace = { ...(rate !== undefined && { rate: rate || null }), ...(priority !== undefined && { priority }) };
+  const options = Object.keys(pace).length === 0 ? given.options : { ...given.options, ...pace };
   let answer = await requestJob(client, kind, action, action === 'start' ? options : undefined);
   given.onAccepted?.();
   if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);

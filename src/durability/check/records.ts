@@ -28,7 +28,7 @@ export interface RecordsReport {
 }
 
 export interface RecordsOptions extends Reading {
-  readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity' | 'alteredShards' | 'withEncoding'>;
+  readonly storage: Pick<Storage, 'inspect' | 'isReadable' | 'scanRecords' | 'compareParity' | 'alteredShards' | 'withEncoding'>;
   /** The pool's disks, if they are known. */
   readonly disks: ReadonlySet<number> | undefined;
   readonly depth: RecordDepth;
@@ -129,7 +129,8 @@ async function confirm(options: RecordsOptions, seen: Location, first: readonly 
   const known = new Set(row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []));
   const news = damage.filter(({ shard }) => !known.has(shard));
   const good = left(options, now, damage);
-  if (good < k)
+  // The shards may be damaged in different frames.
+  if (good < k && !(await storage.isReadable(now, true)))
     findings.add('blob-lost', { blob }, `blob ${blob} has ${plural(good, 'good shard')} but needs ${k}: its data cannot be read`);
   if (news.length === 0) return false;
   const shards = news.map(({ shard }) => shard);

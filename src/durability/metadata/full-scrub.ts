@@ -1,6 +1,7 @@
 /** The complete scrub job, with one cursor and one result: first the metadata (metadata-audit.ts), then the shards (../scrub/scrub.ts). */
+import type { Clock } from '../../base/async/clock.js';
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { rateOf } from '../jobs/pace.js';
+import { withUrgency } from '../scrub/deadline.js';
 import type { Scrub, ScrubResult } from '../scrub/scrub.js';
 import type { MetadataAudit } from './metadata-audit.js';
 import { describeLeft, reportOf, type MetadataItem, type MetadataReport } from './report.js';
@@ -23,12 +24,14 @@ export class FullScrub implements JobKind {
   readonly priority: number;
   readonly #shards: Scrub;
   readonly #audit: MetadataAudit;
+  readonly #clock: Pick<Clock, 'now'>;
 
-  constructor(shards: Scrub, audit: MetadataAudit) {
+  constructor(shards: Scrub, audit: MetadataAudit, clock: Pick<Clock, 'now'>) {
     this.kind = shards.kind;
     this.priority = shards.priority;
     this.#shards = shards;
     this.#audit = audit;
+    this.#clock = clock;
   }
 
   check(options: JobOptions): void {
@@ -39,13 +42,14 @@ export class FullScrub implements JobKind {
   async run(context: JobContext): Promise<FullScrubResult> {
     const { metadata: done, beforeDiscard = [], ...shardCursor } = (context.cursor ?? {}) as Cursor;
     const metadata = done ?? (await this.#auditMetadata(context, shardCursor, beforeDiscard));
+    const options = (): JobOptions => this.#optionsNow(context);
     const reasons = [describeLeft(metadata) ?? []].flat();
     let result: ScrubResult;
     try {
       result = await this.#shards.run({
         progress: context.progress,
         get options() {
-          return context.options;
+          return options();
         },
         cursor: Object.keys(shardCursor).length === 0 ? undefined : shardCursor,
         checkpoint: () => context.checkpoint(),
@@ -61,14 +65,24 @@ export class FullScrub implements JobKind {
     return { ...result, metadata };
   }
 
+  #optionsNow({ options, progress }: JobContext): JobOptions {
+    return withUrgency(options, progress, this.#clock.now().seconds);
+  }
+
   async #auditMetadata(context: JobContext, shardCursor: object, earlier: readonly MetadataItem[]): Promise<MetadataReport> {
     context.progress.message = 'replicas, logs, superblocks and backups of the index';
+    const options = (): JobOptions => this.#optionsNow(context);
+    const job = {
+      get options() {
+        return options();
+      },
+    };
     const items = await this.#audit.run({
       repair: true,
       pause: this.#audit.paced(
         () => context.checkpoint(),
         () => context.wanted(),
-        () => rateOf(context.options),
+        job,
       ),
       beforeDiscard: (found) => context.save({ ...shardCursor, beforeDiscard: reportOf(found).problems }, { now: true }),
     });

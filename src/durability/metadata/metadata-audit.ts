@@ -13,7 +13,7 @@ import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/ap
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import type { Pause } from '../../quorum/api/state-machine.js';
 import { JobEnded } from '../jobs/job.js';
-import { Pace } from '../jobs/pace.js';
+import { Pace, type PacedJob } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
 import { auditBackups, type BackupWriter, type NumberedDisk } from './index-backups.js';
 import { describeItem, reportOf, type MetadataItem } from './report.js';
@@ -82,13 +82,13 @@ export class MetadataAudit {
     return items;
   }
 
-  /** Returns a pause that lets an audit take only a small share of the time while the pool is in use. */
-  paced(checkpoint: () => Promise<void>, wanted: () => boolean, bytesPerSecond?: () => number | undefined): Pause {
+  /** Returns a pause that lets an audit give way to users. */
+  paced(checkpoint: () => Promise<void>, wanted: () => boolean, job?: PacedJob): Pause {
     const { clock, usage } = this.#options;
     const pace = new Pace({ clock, usage, share: PACE_SHARE });
     let stepFromMs = clock.monotonicMs();
     return async (bytes) => {
-      await pace.after(Math.min(STEP_MS_MAX, clock.monotonicMs() - stepFromMs), bytes, wanted, bytesPerSecond);
+      await pace.after(Math.min(STEP_MS_MAX, clock.monotonicMs() - stepFromMs), bytes, wanted, job);
       await checkpoint();
       stepFromMs = clock.monotonicMs();
     };

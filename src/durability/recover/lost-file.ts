@@ -79,7 +79,7 @@ export class LostFile {
         const extent = extentOfRow(row);
         if (extent.kind === 'inline') continue;
         const { location, pieces } = await this.#read(extent);
-        if (lostBytesOf(pieces) > 0 || (await isKnownLost(index, location))) yield { row, extent, location, pieces };
+        if (lostBytesOf(pieces) > 0 || (await isKnownLost(this.options, location))) yield { row, extent, location, pieces };
       }
   }
 
@@ -150,8 +150,8 @@ export async function proveLoss({ storage, diskSet }: Pick<LostFileOptions, 'sto
     const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) => (BAD_RECORD.includes(code) ? shard : []));
     return location.shards.filter(({ disk }, shard) => diskSet.disk(disk) !== undefined && !bad.includes(shard)).length;
   };
-  const isLost =
-    location.inconsistent === true || (await left('frames')) < location.k || (await storage.alteredShards(location)) === undefined;
+  const lacksFrames = async (): Promise<boolean> => (await left('frames')) < location.k && !(await storage.isReadable(location, true));
+  const isLost = location.inconsistent === true || (await lacksFrames()) || (await storage.alteredShards(location)) === undefined;
   const loss = !isLost ? 'none' : (await left('headers')) === 0 ? 'total' : 'partial';
   checkDisks(diskSet);
   return loss;

@@ -13,7 +13,7 @@ import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkRate, Pace, rateOf } from '../jobs/pace.js';
+import { checkPace, Pace } from '../jobs/pace.js';
 import { CONVERT_IDLE_PASSES_MAX, CONVERT_SHARE, PACE_SLEEP_MS } from '../limits.js';
 
 export interface ConvertOptions {
@@ -45,7 +45,7 @@ export class Convert implements JobKind {
   }
 
   check(options: JobOptions): void {
-    checkRate(options);
+    checkPace(options);
   }
 
   /**
@@ -59,12 +59,7 @@ export class Convert implements JobKind {
     const result = { files: 0, bytes: 0, left: 0 };
     let sinceMs = 0;
     const pause = async (bytes = 0): Promise<void> => {
-      await this.#pace.after(
-        clock.monotonicMs() - sinceMs,
-        bytes,
-        () => context.wanted(),
-        () => rateOf(context.options),
-      );
+      await this.#pace.after(clock.monotonicMs() - sinceMs, bytes, () => context.wanted(), context);
       await clock.yield();
       await context.checkpoint();
       // Two files that share a blob may be about to get the same class.

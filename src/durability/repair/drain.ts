@@ -21,8 +21,8 @@ import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { locationIn } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkRate, Pace, rateOf, type Usage } from '../jobs/pace.js';
-import { DRAIN_PASSES_MAX, DRAIN_SETTLE_MS, PACE_SHARE, SURVEY_ROWS } from '../limits.js';
+import { checkPace, Pace, type Usage } from '../jobs/pace.js';
+import { DRAIN_PASSES_MAX, DRAIN_SETTLE_MS, HEAL_SHARE, SURVEY_ROWS } from '../limits.js';
 import { Rebuilder, type RebuilderOptions } from './rebuild.js';
 import { damagedRowsText, measureDisks, surveyBlobs, type Disks } from '../survey/survey.js';
 
@@ -69,11 +69,11 @@ export class Drain implements JobKind {
   constructor(options: DrainOptions) {
     this.#options = options;
     this.#rebuilder = new Rebuilder(options);
-    this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: PACE_SHARE });
+    this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
   }
 
   check(options: JobOptions): void {
-    checkRate(options);
+    checkPace(options);
   }
 
   /** Returns the disks that are draining now. */
@@ -144,7 +144,7 @@ export class Drain implements JobKind {
   async #moveAll(context: JobContext, moved: Moved): Promise<void> {
     const { log } = this.#options;
     const { progress } = context;
-    const between = { wanted: () => context.wanted(), bytesPerSecond: () => rateOf(context.options) };
+    const between = { wanted: () => context.wanted(), job: context };
     await this.#rebuilder.each(this.#tasks(context), this.#pace, between, async ({ location, shards }) => {
       try {
         const rebuilt = await this.#rebuilder.rebuild(location, shards, { avoid: this.draining() });

@@ -15,8 +15,8 @@ import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { recordBytesOf } from '../../storage/format/record.js';
-import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind } from '../jobs/job.js';
-import { Pace, type Usage } from '../jobs/pace.js';
+import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
+import { checkPace, Pace, type Usage } from '../jobs/pace.js';
 import { HEAL_ROUNDS_MAX, HEAL_SHARE } from '../limits.js';
 import { countInconsistent, inconsistentText } from '../survey/parity.js';
 import { Rebuilder, type RebuilderOptions } from './rebuild.js';
@@ -54,7 +54,7 @@ interface Task {
   readonly shards: readonly number[];
   /** The number of good shards in excess of k. */
   readonly spare: number;
-  /** Fewer than k shards are good, so the rebuild succeeds only if some that were recorded as bad can be read after all. */
+  /** A frame was good in fewer than k shards, so the rebuild succeeds only if one of them can be read after all. */
   readonly doubtful: boolean;
 }
 
@@ -85,6 +85,10 @@ export class Heal implements JobKind {
     this.#options = options;
     this.#rebuilder = new Rebuilder(options);
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
+  }
+
+  check(options: JobOptions): void {
+    checkPace(options);
   }
 
   /**
@@ -130,7 +134,7 @@ export class Heal implements JobKind {
   }
 
   async #count(context: JobContext): ReturnType<typeof countBlobs> {
-    const { clock, disks, namespace } = this.#options;
+    const { clock, namespace } = this.#options;
     const { index } = namespace.metadataStore;
     const files = await SegmentFiles.list({ ...this.#options, index });
     let sinceMs = clock.monotonicMs();
@@ -138,12 +142,12 @@ export class Heal implements JobKind {
       countBlobs(
         index,
         clock,
-        disks,
+        this.#options,
         (location) => files.gone(location),
         async (blobs) => {
           context.progress.message = `counting, ${plural(blobs, 'blob')} so far`;
           await context.checkpoint();
-          await this.#pace.after(clock.monotonicMs() - sinceMs, 0, () => context.wanted());
+          await this.#pace.after(clock.monotonicMs() - sinceMs, 0, () => context.wanted(), context);
           sinceMs = clock.monotonicMs();
         },
       );
@@ -165,7 +169,7 @@ export class Heal implements JobKind {
     for (const [spare, count] of workload.blobs.entries()) {
       if (count === 0) continue;
       progress.message = spare === 0 ? 'blobs with no redundancy left' : `blobs with ${plural(spare, 'spare shard')}`;
-      const between = { wanted: () => context.wanted(), urgent: spare === 0 };
+      const between = { wanted: () => context.wanted(), job: context, urgent: spare === 0 };
       await this.#rebuilder.each(
         this.#tasks(spare, () => context.checkpoint()),
         this.#pace,
@@ -224,9 +228,9 @@ export class Heal implements JobKind {
     const shards = [...new Set([...bad, ...view.missing(location)])].sort((a, b) => a - b);
     if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) return undefined;
     const spare = view.good(location, shards) - location.k;
-    // A shard may have been recorded as bad after a transient read error, so the rebuild is still worth a try.
-    const doubtful = spare < 0;
-    if (doubtful && view.good(location, []) < location.k) return undefined;
+    if (view.good(location, []) < location.k) return undefined;
+    // The shards may be damaged in different frames. If not, a read error may have been transient, so the rebuild is still worth a try.
+    const doubtful = spare < 0 && !(await this.#options.storage.isReadable(location));
     return { location, shards, spare: Math.max(0, spare), doubtful };
   }
 

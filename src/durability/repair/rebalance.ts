@@ -15,7 +15,7 @@ import type { Location } from '../../base/data/location.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { DrainOptions } from './drain.js';
 import { JOB_PRIORITIES, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkRate, Pace, rateOf } from '../jobs/pace.js';
+import { checkPace, Pace } from '../jobs/pace.js';
 import { PACE_SHARE, REBALANCE_PASSES_MAX, REBALANCE_TOLERANCE } from '../limits.js';
 import { Rebuilder } from './rebuild.js';
 import { measureDisks, surveyBlobs } from '../survey/survey.js';
@@ -117,7 +117,7 @@ export class Rebalance implements JobKind {
   }
 
   check(options: JobOptions): void {
-    checkRate(options);
+    checkPace(options);
   }
 
   /** See `JobKind.run`. */
@@ -160,7 +160,7 @@ export class Rebalance implements JobKind {
 
   async #moveAll(context: JobContext, levels: Levels, moved: { shards: number; bytes: number }): Promise<void> {
     const { progress } = context;
-    const between = { wanted: () => context.wanted(), bytesPerSecond: () => rateOf(context.options) };
+    const between = { wanted: () => context.wanted(), job: context };
     await this.#rebuilder.each(this.#tasks(context, levels), this.#pace, between, async ({ location, shard, avoid }) => {
       const bytes = recordBytesOf(location.bytes, location.k);
       const from = location.shards[shard]?.disk ?? 0;

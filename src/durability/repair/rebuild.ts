@@ -17,7 +17,7 @@ import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { replacedShards, samePlaces } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { RebuildOptions, Storage, StoredBlob } from '../../storage/api/storage.js';
-import type { Pace } from '../jobs/pace.js';
+import type { Pace, PacedJob } from '../jobs/pace.js';
 import { PACE_SLEEP_MS, REBUILT_UNSYNCED_BYTES_MAX, REBUILDS_IN_FLIGHT_MAX } from '../limits.js';
 
 export interface RebuilderOptions {
@@ -116,15 +116,14 @@ export class Rebuilder {
   }
 
   /**
-   * Runs `work` for each task: several at a time while the pool is idle, and one at a time, paced, while it is in use. After the first
-   * error it waits for the running tasks and throws.
-   * @param between with `urgent`, the tasks run at full speed even while the pool is in use
+   * Runs `work` for each task: as many at a time as the pace allows. After the first error it waits for the running tasks and throws.
+   * @param between with `urgent`, the tasks run at full speed however busy the pool is
    * @param work resolves with the number of bytes that it moved
    */
   async each<T>(
     tasks: AsyncIterable<T>,
     pace: Pace,
-    between: { wanted: () => boolean; bytesPerSecond?: () => number | undefined; urgent?: boolean },
+    between: { wanted: () => boolean; job?: PacedJob; urgent?: boolean },
     work: (task: T) => Promise<number>,
   ): Promise<void> {
     const { clock } = this.#options;
@@ -134,17 +133,17 @@ export class Rebuilder {
     let ended = false;
     const next = (): Promise<IteratorResult<T, unknown>> =>
       taking.enqueue(() => (ended ? { done: true as const, value: undefined } : source.next()));
+    const concurrency = (): number => (between.urgent === true ? Infinity : pace.concurrency(REBUILDS_IN_FLIGHT_MAX, between.job));
     const worker = async (_: unknown, index: number): Promise<void> => {
       try {
         for (;;) {
-          // Only the first worker runs while the pool is in use. More would delay foreground requests.
-          while (index > 0 && between.urgent !== true && pace.used && !ended) await clock.sleep(PACE_SLEEP_MS);
+          while (index >= concurrency() && !ended) await clock.sleep(PACE_SLEEP_MS);
           const got = await next();
           if (got.done === true) break;
           const beginMs = clock.monotonicMs();
           const bytes = await work(got.value);
           const stepMs = between.urgent === true ? 0 : clock.monotonicMs() - beginMs;
-          await pace.after(stepMs, bytes, between.wanted, between.bytesPerSecond);
+          await pace.after(stepMs, bytes, between.wanted, between.job);
           await clock.yield();
         }
       } finally {

@@ -5,7 +5,7 @@ import { plural } from '../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { JobContext } from '../jobs/job.js';
-import { Pace, rateOf } from '../jobs/pace.js';
+import { Pace } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
 import { inconsistentBlobs, judgeBlob, recordVerdict } from '../survey/parity.js';
 import { surveyBlobs } from '../survey/survey.js';
@@ -72,12 +72,7 @@ export async function scrubParity(
       await save();
       await clock.yield();
       const bytes = location.shards.length * recordBytesOf(location.bytes, location.k);
-      await pace.after(
-        clock.monotonicMs() - beginMs,
-        bytes,
-        () => context.wanted(),
-        () => rateOf(context.options),
-      );
+      await pace.after(clock.monotonicMs() - beginMs, bytes, () => context.wanted(), context);
     }
   }
 }

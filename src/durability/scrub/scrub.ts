@@ -29,7 +29,7 @@ import type { RecordCursor, ScannedRecord, ScannedShard } from '../../storage/ap
 import { locationIn } from '../survey/rows.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { isKnown } from '../space/orphans.js';
-import { checkRate, Pace, rateOf } from '../jobs/pace.js';
+import { checkPace, Pace } from '../jobs/pace.js';
 import { PACE_SHARE, SCRUB_BYTES_PER_MS, SCRUB_DISKS_IN_FLIGHT_MAX, SCRUB_DOUBTS_MAX, SCRUB_SETTLE_MS } from '../limits.js';
 import { inconsistentText } from '../survey/parity.js';
 import {
@@ -118,7 +118,7 @@ export class Scrub implements JobKind {
 
   /** @throws OperatingError EINVAL */
   check(options: JobOptions): void {
-    checkRate(options);
+    checkPace(options);
   }
 
   /** See `JobKind.run`. @throws JobUnfinished with its ScrubResult when something could not be read or repaired */
@@ -251,7 +251,7 @@ class DiskScrub {
         const bytes = await this.#take(value);
         await this.#goTo({ phase: 'scan', after: value.cursor });
         const stepMs = Math.max(clock.monotonicMs() - beginMs, bytes / SCRUB_BYTES_PER_MS);
-        await this.#pace.after(stepMs, bytes, this.#wanted, () => rateOf(this.#context.options));
+        await this.#pace.after(stepMs, bytes, this.#wanted, this.#context);
       }
     } finally {
       await items.return?.();
@@ -349,7 +349,7 @@ class DiskScrub {
           this.#cursor.counts.missingRecords++;
           await this.#damaged(location.blob, shard);
         }
-        await this.#pace.after(clock.monotonicMs() - beginMs, 0, this.#wanted);
+        await this.#pace.after(clock.monotonicMs() - beginMs, 0, this.#wanted, this.#context);
         if (++checked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
       }
       if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));

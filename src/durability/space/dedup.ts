@@ -12,8 +12,8 @@ import type { DedupRun, DedupTotals } from '../../rewriting/dedup/parts.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { DamageReport, Storage } from '../../storage/api/storage.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkRate, Pace, rateOf } from '../jobs/pace.js';
-import { CONVERT_SHARE, PACE_SHARE } from '../limits.js';
+import { checkPace, Pace } from '../jobs/pace.js';
+import { CONVERT_SHARE } from '../limits.js';
 import { DiskView, type Disks } from '../survey/survey.js';
 import type { Collector } from './collector.js';
 
@@ -43,6 +43,7 @@ export interface DedupResult {
 
 const optionsSchema = v.strictObject({
   rate: v.optional(v.unknown()),
+  priority: v.optional(v.unknown()),
   /** An inode number. */
   directory: v.optional(integer(1)),
   dryRun: v.optional(v.boolean(), false),
@@ -64,7 +65,7 @@ export class Dedup implements JobKind {
   constructor(private readonly options: DedupOptions) {}
 
   check(options: JobOptions, running = options): void {
-    checkRate(options);
+    checkPace(options);
     const [wanted, current] = [optionsOf(options), optionsOf(running)];
     if (wanted.directory !== current.directory || wanted.dryRun !== current.dryRun)
       refuse('EBUSY', 'a dedup with other options is in progress', 'Wait for it, or end it with --cancel.');
@@ -127,7 +128,9 @@ export class Dedup implements JobKind {
     // Durable data must not come to depend on shards that a failed sync could still lose.
     await index.durable();
     const totals: DedupTotals = { ...counts, leftBytes: { unhealthy: 0, full: 0, changing: 0 } };
-    const pace = new Pace({ clock, usage: namespace.activity, share: automatic ? PACE_SHARE : CONVERT_SHARE });
+    const pace = new Pace({ clock, usage: namespace.activity, share: CONVERT_SHARE });
+    // A run that the setting has started is meant for an idle pool.
+    const job = automatic ? { options: { priority: 'low' } } : context;
     let sinceMs = clock.monotonicMs();
     return {
       ...{ number, below, directory, dryRun, totals },
@@ -140,12 +143,7 @@ export class Dedup implements JobKind {
       pause: async (bytes = 0) => {
         progress.advance(bytes);
         await context.save({ number, below, readBytes: totals.readBytes, freedBytes: totals.freedBytes });
-        await pace.after(
-          clock.monotonicMs() - sinceMs,
-          bytes,
-          () => context.wanted(),
-          () => rateOf(context.options),
-        );
+        await pace.after(clock.monotonicMs() - sinceMs, bytes, () => context.wanted(), job);
         await clock.yield();
         await context.checkpoint();
         sinceMs = clock.monotonicMs();

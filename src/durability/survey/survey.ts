@@ -18,6 +18,7 @@ import { keyAfter } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeEndangered, decodeLocationRow, encodeEndangered, borrowedRange, decodeLoan } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { Storage } from '../../storage/api/storage.js';
 import { isCompressed } from '../../storage/codec/layout.js';
 import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
@@ -165,7 +166,7 @@ export interface BlobCount {
   readonly endangeredBlobs: number;
   /** Blobs that are healthy except for shards on offline disks. */
   readonly outBlobs: number;
-  /** Blobs that cannot be read now, because they have fewer than k good shards. They are also counted above. */
+  /** Blobs that cannot be read now, because a frame is good in fewer than k shards. They are also counted above. */
   readonly unreadableBlobs: number;
   /** Blob rows and endangered rows that cannot be decoded. */
   readonly damagedRows: number;
@@ -180,7 +181,7 @@ export interface BlobCount {
 export async function countBlobs(
   index: IndexStore,
   clock: Yielding,
-  disks: Disks,
+  { disks, storage }: { readonly disks: Disks; readonly storage: Pick<Storage, 'isReadable'> },
   gone: (location: Location) => Awaitable<readonly number[]>,
   step: (blobs: number) => Promise<void>,
 ): Promise<{ count: BlobCount; recordedBlobs: number }> {
@@ -198,7 +199,8 @@ export async function countBlobs(
       if (missing.some((shard) => !bad.includes(shard))) unrecorded.set(location.blob, missing);
       if (missing.length > 0 || bad.length > 0) count.endangeredBlobs++;
       else if (view.offline(location).length > 0) count.outBlobs++;
-      if (view.good(location, [...bad, ...missing]) < location.k) count.unreadableBlobs++;
+      const hasTooFew = view.good(location, [...bad, ...missing]) < location.k;
+      if (hasTooFew && !(await storage.isReadable(location))) count.unreadableBlobs++;
     }
     if (unrecorded.size > 0) await recordEndangered(index, unrecorded);
     recordedBlobs += unrecorded.size;

@@ -19,7 +19,7 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
 
 export interface ReadParts {
   readonly metadataStore: MetadataStore;
-  readonly storage: Pick<Storage, 'read'>;
+  readonly storage: Pick<Storage, 'read' | 'isReadable'>;
   readonly pins: Pins;
   /** Bounds the reads of all transfers. */
   readonly readSlots: Semaphore;

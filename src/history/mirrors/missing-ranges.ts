@@ -28,9 +28,9 @@ export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): P
 
 /** Lists each name of the files whose data was given up, or is known to be lost. It reads only blobs that are known to be damaged. */
 export async function knownMissingIn(parts: ReadParts & { readonly clock: Pick<Clock, 'yield'> }, tree: SavedTree): Promise<MissingFiles> {
-  const { metadataStore, clock } = parts;
+  const { metadataStore, storage, clock } = parts;
   const missing = new MissingList();
-  const lost = await knownLostBlobs(metadataStore.index, clock);
+  const lost = await knownLostBlobs({ index: metadataStore.index, storage }, clock);
   if (metadataStore.features.has('lost-data')) lost.add(GIVEN_UP);
   if (lost.size === 0) return missing;
   await tree.walk(async ({ ino, type, place }) => {

@@ -58,6 +58,7 @@ export const problemCodeSchema = v.picklist([
   'blobs-endangered',
   'index-damaged',
   'scrub-damage',
+  'scrub-late',
   'check-damage',
   's3',
   'audit',

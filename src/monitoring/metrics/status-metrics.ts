@@ -33,6 +33,7 @@ const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
   'blobs-endangered': 0,
   'index-damaged': 0,
   'scrub-damage': 0,
+  'scrub-late': 0,
   'check-damage': 0,
   s3: 0,
   audit: 0,

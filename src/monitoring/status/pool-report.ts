@@ -40,6 +40,7 @@ import {
 import { targetNotes } from '../api/targets-text.js';
 import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
+import { lateness } from '../../durability/scrub/deadline.js';
 import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost } from '../health/verdict.js';
 import { reportClasses } from './class-status.js';
 import { type Evidence, SYSTEM_DISK } from './pool-survival.js';
@@ -86,7 +87,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, unavailableDisks(probed));
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, pool.storage, systemClock, unavailableDisks(probed));
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
@@ -173,6 +174,9 @@ function serviceFacts({ pool, name, targets, audit, s3 }: ReportOptions): Partia
   return {
     undecided: pool.log.external !== undefined && pool.namespace.gate.undecided ? name : undefined,
     targets,
+    scrubLate: pool.jobs.isActive('scrub')
+      ? lateness(pool.jobs.status('scrub'), pool.jobs.optionsOf('scrub'), systemClock.now().seconds)
+      : undefined,
     lostSecrets: pool.namespace.objects.accounts.accessKeys().filter(({ unopened }) => unopened !== undefined).length,
     auditFailure: audit?.failure && failureText(audit.failure),
     s3Failure: s3?.failure && failureText(s3.failure),

@@ -1,4 +1,7 @@
-/** Tells from the index alone which blobs a reader, scrub, heal or a recovery has found to have too few intact shards. */
+/**
+ * Tells which blobs a reader, scrub, heal or a recovery has found to be lost. It reads only those with more than m bad shards, whose damage
+ * may lie in different frames.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -7,16 +10,24 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { borrowedKey, decodeEndangered, decodeLocationRow, borrowedRange, parseLoanKey, usedKey } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { Storage } from '../../storage/api/storage.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 import { LOST_BLOBS_MAX, LOST_LOANS_MAX } from '../limits.js';
 
 const PAGE_ROWS = 256;
 
-export async function isKnownLost(index: Pick<IndexStore, 'get'>, location: Location | undefined): Promise<boolean> {
+interface LossParts {
+  readonly index: Pick<IndexStore, 'get' | 'scan'>;
+  readonly storage: Pick<Storage, 'isReadable'>;
+}
+
+export async function isKnownLost({ index, storage }: LossParts, location: Location | undefined): Promise<boolean> {
   if (location === undefined) return false;
   if (location.loan !== undefined) return (await index.get(borrowedKey('lost', location.blob))) !== undefined;
+  if (location.inconsistent === true) return true;
   const row = await index.get(endangeredKey(location.blob));
-  return location.inconsistent === true || (row !== undefined && (attempt(() => decodeEndangered(row))?.length ?? 0) > location.m);
+  const bad = (row && attempt(() => decodeEndangered(row))) ?? [];
+  return bad.length > location.m && !(await storage.isReadable(location));
 }
 
 /** Returns the local ids of the borrowed blobs that are in use and marked as lost, at most about LOST_LOANS_MAX. */
@@ -29,13 +40,14 @@ export async function lostBorrowed(index: Pick<IndexStore, 'get' | 'scan'>, cloc
   return lost;
 }
 
-export async function knownLostBlobs(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<Clock, 'yield'>): Promise<Set<BlobId>> {
+export async function knownLostBlobs(parts: LossParts, clock: Pick<Clock, 'yield'>): Promise<Set<BlobId>> {
+  const { index } = parts;
   const lost = new Set(await lostBorrowed(index, clock));
   for await (const rows of pages(index, tableRange(TABLES.endangered, PAGE_ROWS), clock))
     for (const blob of rows.flatMap(({ key }) => attempt(() => parseBlobKey(key)) ?? [])) {
       if (lost.size >= LOST_BLOBS_MAX) return lost;
       const row = await index.get(blobKey(blob));
-      if (await isKnownLost(index, row && decodeLocation(decodeLocationRow(row)))) lost.add(blob);
+      if (await isKnownLost(parts, row && decodeLocation(decodeLocationRow(row)))) lost.add(blob);
     }
   return lost;
 }

@@ -117,7 +117,8 @@ export class Losses {
     if (location === undefined || location.inconsistent === true) return true;
     const recorded = readable(parts, await index.get(endangeredKey(blob)), decodeEndangered) ?? [];
     const found = depth === undefined ? [] : await parts.storage.inspect(location, depth);
-    if (new Set([...missingShards(location), ...recorded, ...found.map(({ shard }) => shard)]).size > location.m) return true;
+    const bad = new Set([...missingShards(location), ...recorded, ...found.map(({ shard }) => shard)]);
+    if (bad.size > location.m) return !(await parts.storage.isReadable(location, depth !== undefined));
     return depth === 'frames' && (await parts.storage.alteredShards(location)) === undefined;
   }
 

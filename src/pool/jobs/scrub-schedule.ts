@@ -3,6 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import type { TaskSpec } from '../../base/tasks/task.js';
 import type { JobRun } from '../../durability/jobs/progress.js';
+import type { Deadline } from '../../durability/scrub/deadline.js';
 import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 5000;
@@ -30,7 +31,9 @@ export function scrubSchedule({ jobs, clock, settings }: ScrubScheduleOptions): 
   const step = async (): Promise<void> => {
     const [{ scrubIntervalMs }, { seconds }] = [settings(), clock.now()];
     if (scrubIntervalMs === 0 || jobs.isActive('scrub')) return;
-    if (nextScrub(jobs.history('scrub'), scrubIntervalMs / 1000, seconds) <= seconds) await jobs.start('scrub');
+    if (nextScrub(jobs.history('scrub'), scrubIntervalMs / 1000, seconds) > seconds) return;
+    const deadline: Deadline = { from: seconds, at: seconds + scrubIntervalMs / 1000 };
+    await jobs.start('scrub', { deadline });
   };
   return { name: 'scrub-schedule', what: 'the scrub schedule', effect: 'writes', everyMs: POLL_MS, step };
 }

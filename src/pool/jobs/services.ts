@@ -147,7 +147,7 @@ export class Services {
     });
     const hurry = (): void => this.renewal.hurry();
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
-    jobs.register(new FullScrub(this.#newScrub(), options.metadata));
+    jobs.register(new FullScrub(this.#newScrub(), options.metadata, options.clock));
     jobs.register(new Dedup({ ...movers, renewal: this.renewal, collector: this.#collector, onDamage: (damage) => this.damaged(damage) }));
     this.#dedup = new DedupStarter({ ...options, tasks });
     diskSet.onChange((_, disk) => {

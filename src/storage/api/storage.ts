@@ -179,11 +179,17 @@ export interface Storage {
   sourceOf?(location: Location, bytes: number): BlobSource | undefined;
   /**
    * Fills `out` with verified bytes from `offset` in the blob's content, reconstructing them if necessary.
-   * @throws OperatingError EIO if fewer than k shards are good, or the blob cannot be decoded
+   * @throws OperatingError EIO if fewer than k shards are good in a frame of the range, or the blob cannot be decoded
    */
   read(location: Location, offset: number, out: Uint8Array): Promise<void>;
   /** Checks that at least k shards are present and intact. Recovery uses this. */
   verify(location: Location): Promise<boolean>;
+  /**
+   * Returns true if all of the blob can be read now. That may be so with more than m damaged shards, if each frame is good in k of them.
+   * The answer is remembered until a shard moves, a disk leaves or returns, or a read fails.
+   * @param fresh reads the blob in any case
+   */
+  isReadable(location: Location, fresh?: boolean): Promise<boolean>;
   /**
    * Makes everything written so far durable. Resolves to false if a sync failed and shards may have been moved (see `onMoved`) since the
    * call; the caller must then call it again.
@@ -245,8 +251,8 @@ export interface Storage {
    * reconstructed. If it finds no new place, it is listed in `missing` and keeps any place that it had. Corrupt records are set aside (see
    * `setAside`). Before a shard of a blob without digests is reconstructed, the others are compared (see `compareParity`), so the new
    * location may have gained digests.
-   * @throws OperatingError EIO if fewer than k shards are good, the shards disagree, a reconstructed shard does not match its digest, or no
-   * disk can take any of the shards; ENOSPC if no disk has room
+   * @throws OperatingError EIO if a frame is good in fewer than k shards, the shards disagree, a reconstructed shard does not match its
+   * digest, or no disk can take any of the shards; ENOSPC if no disk has room
    */
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob>;
   /**

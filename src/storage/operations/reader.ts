@@ -11,12 +11,13 @@ import { assert } from '../../base/assert.js';
 import { BufferPool } from '../../base/data/buffers.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../base/errors.js';
-import type { DiskNumber } from '../../base/data/ids.js';
+import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import { FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import type { ShardFailure, ShardRecord } from '../../disk/device/stripe.js';
 import type { HeldFile } from '../segments/file-cache.js';
+import { FrameFetch } from './frame-fetch.js';
 import { judgeParity } from './parity-verdict.js';
 import { placeOf, presentShards, type Pool } from '../disks/pool.js';
 import { Prefetcher } from './prefetcher.js';
@@ -51,6 +52,8 @@ function unreadable(thrown: unknown): false {
 }
 
 export class Reader {
+  /** Called when a read whose damage is reported has found a frame with too few good shards. */
+  onUnreadable: (blob: BlobId) => void = () => undefined;
   readonly #pool: Pool;
   /** Made with the first: it takes all of its memory at once, and mostly nothing is damaged. */
   #reported: LRUCache<string, true> | undefined;
@@ -314,12 +317,28 @@ export class Reader {
         const hasty = timed !== undefined && (timed.hedged || leftOut.length > 0 || opened.length < shards.length);
         if (attempt === 0 && (changed || hasty)) continue;
         if (attempt === 1 && changed) continue;
+        if (await this.#fetchByFrames(location, opened, offset, out, findings)) return;
         if (findings === 'report') await this.#accountLost(location, opened);
         throw thrown;
       } finally {
         for (const { held } of opened) held.release();
       }
     }
+  }
+
+  /** Tries a range again that too few whole records could supply. Returns false if a frame of it is lost. */
+  async #fetchByFrames(
+    location: Location,
+    opened: readonly Opened[],
+    offset: number,
+    out: Uint8Array,
+    findings: Findings,
+  ): Promise<boolean> {
+    if (opened.length < location.k) return false;
+    const fetch = new FrameFetch(this.#pool.options.stripeIo, geometryOf(location), this.#records(location, opened), offset, out);
+    const failures = await fetch.run();
+    if (failures !== undefined && findings === 'report') this.#account(location, opened, failures);
+    return failures !== undefined;
   }
 
   /** Disks of the data shards that hold a range: those that a read waits for when nothing is wrong. */
@@ -440,6 +459,7 @@ export class Reader {
 
   /** Verifies each record, once per blob, after a stripe call failed without naming the bad shards. */
   async #accountLost(location: Location, opened: readonly Opened[]): Promise<void> {
+    this.onUnreadable(location.blob);
     if (opened.length === 0 || !this.#isNew(`${location.blob} lost`)) return;
     this.#account(location, opened, await this.#pool.options.stripeIo.verify(geometryOf(location), this.#records(location, opened)));
   }

@@ -423,6 +423,7 @@ const records = (damage: readonly ShardDamage[], verdict?: ParityVerdict) => ({
   storage: {
     compareParity: async (location: Location) => (location.blob === blob && verdict ? verdict : sound.storage.compareParity(location)),
     inspect: async (location: { blob: number }) => (location.blob === blob ? [...damage] : []),
+    isReadable: () => sound.storage.isReadable(),
     scanRecords: (disk: number) => sound.storage.scanRecords(disk),
     alteredShards: () => sound.storage.alteredShards(),
     withEncoding: (location: Location) => sound.storage.withEncoding(location),

@@ -90,6 +90,7 @@ const cases: readonly (readonly [change: Partial<HealthFacts>, verdict: string, 
   [withOpen({ endangeredBlobs: 2, lostBlobs: 1 }), 'failing blobs-lost blobs-endangered'],
   [withOpen({ damagedRows: 1 }), 'endangered index-damaged'],
   [withOpen({ scrubDamage: 'parity is wrong' }), 'endangered scrub-damage'],
+  [withOpen({ scrubLate: 'it is paused' }), 'degraded scrub-late'],
   [withOpen({ checkFindings: 1 }), 'degraded check-damage'],
   [withOpen({ troubles: [{ service: 'compaction', code: 'EIO', message: 'it failed' }] }), 'degraded service'],
 ];

@@ -10,9 +10,10 @@ import { MiB } from '../../../src/base/limits.js';
 import { DISK_STALL_MS } from '../../../src/disk/limits.js';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
 import { SECTOR_BYTES } from '../../support/simulated/file.js';
-import type { SimulatedMedium, OperationKind } from '../../support/simulated/medium.js';
+import { FAILING_KINDS, type SimulatedMedium } from '../../support/simulated/medium.js';
 import { divergedCopy, fingerprint } from './diverged-copy.js';
 import { expect } from '../violation.js';
+import { scatterRot } from './scattered-rot.js';
 import { SHARD_BYTES_MAX } from './shape.js';
 import type { World } from './world.js';
 import { forgeOtherHistory, forgeWrongParity } from './wrong-shards.js';
@@ -42,7 +43,8 @@ export type Fault =
   | 'allRowsRot'
   | 'recordsFindNoSpace'
   | 'segmentSyncFails'
-  | 'recordMisplaced';
+  | 'recordMisplaced'
+  | 'scatteredRot';
 
 /** Of the largest blobs that a world makes, whatever its code. */
 const RECORD_BYTES = RECORD_HEADER_BYTES + SHARD_BYTES_MAX;
@@ -70,24 +72,6 @@ export const faultWeights: readonly (readonly [Fault, number])[] = [
   ['wrongParity', 4],
 ];
 
-const failing: readonly OperationKind[] = [
-  'open',
-  'read',
-  'write',
-  'sync',
-  'size',
-  'preallocate',
-  'punch',
-  'list',
-  'makeDirectory',
-  'syncDirectory',
-  'unlink',
-  'rename',
-  'capacity',
-  'syncAll',
-  'probe',
-];
-
 export class Faults {
   /** Disks that may lack something. */
   readonly impaired = new Set<DiskNumber>();
@@ -108,6 +92,8 @@ export class Faults {
   readonly #returning: (() => void)[] = [];
   /** Blobs may lack digests and have wrong parity. Until a scrub has repaired them, a second loss would make reads return wrong bytes. */
   #withoutDigests = false;
+  /** Blobs are damaged on more than m disks, so no other fault may follow until they are repaired. */
+  #isScattered = false;
   /** The disks of a copy of the pool, for the next `foreignDisk`. */
   #copy: Map<DiskNumber, SimulatedMedium> | undefined;
   /** Disks of a copy that are in the place of their twins. They get no other fault, so that any change to them is the pool's. */
@@ -158,7 +144,7 @@ export class Faults {
   deal(fault: Fault, seed: number): string | undefined {
     const random = seededRandom(seed);
     const disk = this.#victim(random);
-    if (disk === undefined || this.#world.thin) return undefined;
+    if (disk === undefined || this.#world.thin || this.#isScattered) return undefined;
     const medium = this.#world.medium(disk);
     if (medium.gone || this.#foreign.has(medium)) return undefined;
     const done = this.#deal(fault, disk, medium, random);
@@ -178,7 +164,7 @@ export class Faults {
     const count = 1 + random.below(3);
     switch (fault) {
       case 'callFails': {
-        const kind = must(failing[random.below(failing.length)], 'there are some');
+        const kind = must(FAILING_KINDS[random.below(FAILING_KINDS.length)], 'there are some');
         medium.failNext(kind, 'EIO', count, place);
         this.#world.count(`EIO of a call: ${kind}`);
         return `the next ${count} of ${kind} on "${place}" fail`;
@@ -197,7 +183,7 @@ export class Faults {
         medium.failNext('sync', 'EIO', 1, place);
         return `the next sync on "${place}" fails`;
       case 'noSpace': {
-        const kind = random.below(2) === 0 ? must(failing[random.below(failing.length)], 'there are some') : 'write';
+        const kind = random.below(2) === 0 ? must(FAILING_KINDS[random.below(FAILING_KINDS.length)], 'there are some') : 'write';
         medium.failNext(kind, 'ENOSPC', count, place);
         this.#world.count(`ENOSPC of a call: ${kind}`);
         return `the next ${count} of ${kind} on "${place}" find no space`;
@@ -220,6 +206,8 @@ export class Faults {
         return this.#loseFiles(medium, random);
       case 'rot':
         return this.#rot(disk, medium, 'segments/', random);
+      case 'scatteredRot':
+        return this.#scatterRot(random);
       case 'voterRot':
         return this.#rot(disk, medium, 'quorum/', random);
       case 'markRot':
@@ -253,6 +241,14 @@ export class Faults {
     this.silent.add(disk);
     this.#withoutDigests = fault === 'wrongParity';
     return done;
+  }
+
+  #scatterRot(random: Random): string | undefined {
+    const disks = this.impaired.size === 0 ? [...scatterRot(this.#world, random)] : [];
+    if (disks.length === 0) return undefined;
+    for (const disk of disks) for (const set of [this.impaired, this.silent, this.damaged]) set.add(disk);
+    this.#isScattered = true;
+    return `different frames of the same blobs rot on the disks ${disks.join()}`;
   }
 
   #onEnd(disk: DiskNumber, action: () => void): () => void {
@@ -488,6 +484,7 @@ export class Faults {
   /** Called once the pool has been verified healthy. */
   clear(): void {
     this.#withoutDigests = false;
+    this.#isScattered = false;
     this.impaired.clear();
     this.silent.clear();
     this.dead.clear();

@@ -6,8 +6,10 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { BlobId } from '../../../src/base/data/ids.js';
-import { MiB } from '../../../src/base/limits.js';
+import { FRAME_BYTES, MiB } from '../../../src/base/limits.js';
 import type { Location } from '../../../src/base/data/location.js';
+import { segmentPath } from '../../../src/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
 import type { Survival } from '../../support/simulated/file.js';
 import { settle } from '../../disk/manual-clock.js';
 import { byTier } from '../../support/tier.js';
@@ -90,6 +92,18 @@ void t.test('a failed sync: its records are rewritten before the next one says y
   const others = now.shards.map(({ disk }) => disk).filter((disk) => disk !== now.shards[1]?.disk);
   for (const disk of others.slice(0, 2)) rig.diskSet.takeOut(disk);
   t.ok((await rig.get(now)).equals(data), 'the moved shard counts');
+});
+
+void t.test('a failed sync: a blob whose shards are damaged in different frames is rewritten too', async (t) => {
+  const rig = await simulatedRig({ disks: 5, k: 2, m: 2 });
+  const data = rig.content(8 * FRAME_BYTES);
+  const location = await rig.put(data);
+  for (const [shard, { disk, segment, offset }] of location.shards.slice(0, 3).entries())
+    rig.backend.medium(disk).damageSectors(segmentPath(segment), offset + RECORD_HEADER_BYTES + shard * FRAME_BYTES, 512);
+  rig.backend.medium(must(location.shards[3], 'parity').disk).failNext('sync', 'EIO', 1, 'segments/');
+  await rig.syncAll();
+  t.equal(rig.moved.length, 1);
+  t.ok((await rig.get(rig.storage.current(location))).equals(data));
 });
 
 void t.test('a failed sync without another disk: the shard is missing, after the disk was declared offline', async (t) => {

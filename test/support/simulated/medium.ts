@@ -28,6 +28,25 @@ export type OperationKind =
   | 'syncAll'
   | 'probe';
 
+/** The calls that the simulation makes fail at random. */
+export const FAILING_KINDS: readonly OperationKind[] = [
+  'open',
+  'read',
+  'write',
+  'sync',
+  'size',
+  'preallocate',
+  'punch',
+  'list',
+  'makeDirectory',
+  'syncDirectory',
+  'unlink',
+  'rename',
+  'capacity',
+  'syncAll',
+  'probe',
+];
+
 /** A change of names that is not durable yet. A rename between two directories stands in both lists. */
 interface NameChange {
   readonly path: string;

@@ -19,7 +19,17 @@ import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { printClassTable, classFields } from '../reports.js';
-import { lastRunText, refuseFailed, requestJob, watchJob, RATE, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+import {
+  lastRunText,
+  refuseFailed,
+  requestJob,
+  watchJob,
+  PACE,
+  paceHelp,
+  waitsFor,
+  controlJob,
+  type JobOf,
+} from '../../shared/watch-job.js';
 import { printSurvival } from './after-watch.js';
 
 /** How often to poll while the daemon applies a class to a tree. */
@@ -118,7 +128,7 @@ A file keeps its class when it is renamed or linked.`,
     takes: {
       ...POOL,
       '--watch': 'show progress until the conversion ends',
-      ...RATE,
+      ...PACE,
       '--status': 'only show the current or last conversion',
       '--pause': 'pause the conversion',
       '--resume': 'resume a paused conversion',
@@ -130,9 +140,10 @@ unmount or a crash. This command also searches the whole pool for data that does
 not match its class.
 
 Contents, times, ETags and version ids do not change, and snapshots and copies
-in one class still share their data. While the pool is in use, the job runs 10 %
-of the time. It stops while a class lacks disks or is nearly full, and is tried
-again later.
+in one class still share their data. The job stops while a class lacks disks or
+is nearly full, and is tried again later.
+
+${paceHelp(10)}
 
 A paused conversion stays paused until it is resumed. A cancelled one starts
 again after a day, or with the next change made with "ostraka class".

@@ -9,7 +9,7 @@ import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { withPath } from '../../shared/path-on-pool.js';
 import { formatSince, formatSize } from '../../shared/values.js';
-import { controlJob, RATE, waitsFor, type JobOf } from '../../shared/watch-job.js';
+import { controlJob, PACE, paceHelp, waitsFor, type JobOf } from '../../shared/watch-job.js';
 import type { OpenedPool } from '../../shared/with-pool.js';
 
 const CONTROLS = ['pause', 'resume', 'cancel', 'status'];
@@ -17,7 +17,7 @@ const CONTROLS = ['pause', 'resume', 'cancel', 'status'];
 /** A control acts on the run that exists, so the options of a start would have no effect. */
 const control = (name: string, about: string): { about: string; conflicts: string[] } => ({
   about,
-  conflicts: ['path', 'dryRun', 'rate', ...CONTROLS.filter((other) => other !== name)],
+  conflicts: ['path', 'dryRun', 'rate', 'priority', ...CONTROLS.filter((other) => other !== name)],
 });
 
 export const dedup = remoteCommand('dedup', 'make equal data share one copy, and free the space of the others', {
@@ -27,7 +27,7 @@ export const dedup = remoteCommand('dedup', 'make equal data share one copy, and
     '--path <DIR>': 'examine only this directory, given in the mount or from the root of the pool',
     '--dry-run': 'free nothing, and wait to report what a run would free',
     '--watch': 'show progress until the run ends, and report what it freed',
-    ...RATE,
+    ...PACE,
     '--pause': control('pause', 'pause the run'),
     '--resume': control('resume', 'resume a paused run'),
     '--cancel': control('cancel', 'cancel the run; data that is shared stays so'),
@@ -43,8 +43,9 @@ On a running pool, the command starts the job and returns, unless --watch or
 --dry-run is given. It opens a closed pool, and waits until the job ends. The
 run fails if missing disks, damage or a full pool have left data unshared.
 
-While the pool is in use, the job runs 10 % of the time. Scrub and repairs have
-priority over it. It continues after an unmount or a crash.
+${paceHelp(10)}
+
+Scrub and repairs go before it. It continues after an unmount or a crash.
 
 "ostraka settings NAME dedup=on" deduplicates new data when the pool is idle.`,
   examples: ['photos --dry-run', 'photos --watch', 'photos --path /laptops --rate 50M', 'photos --status --watch'],

@@ -20,7 +20,7 @@ import { serverPath } from '../../shared/path-on-pool.js';
 import { ticking } from '../../shared/progress.js';
 import { diskCells } from '../reports.js';
 import { formatSize, formatLevel, present } from '../../shared/values.js';
-import { requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
+import { paceHelp, PRIORITY, requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
 import { finishInOtherPartitions, printSurvival, awaitEmpty, type Named } from './after-watch.js';
@@ -83,25 +83,32 @@ The disk receives new data at once. To move some of the existing data to it, run
     output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${pool}`);
   }),
   remoteCommand('drain', 'move all shards off a disk, so that it can be removed', {
-    takes: { ...DISK, '--cancel': 'stop draining and use the disk again', '--watch': 'show progress until the disk is empty' },
+    takes: {
+      ...DISK,
+      '--cancel': { about: 'stop draining and use the disk again', conflicts: ['priority'] },
+      '--watch': 'show progress until the disk is empty',
+      ...PRIORITY,
+    },
     help: `
 The disk receives no new data. Each shard is copied to another disk before it is
 freed, so redundancy is never reduced. Shards that cannot be read are rebuilt
 from the other disks.
 
-While the pool is in use, the drain runs 1 % of the time. It continues after an
-unmount or a crash. "ostraka status" shows its progress, and when the disk can
-be removed.
+${paceHelp(20)}
+
+The drain continues after an unmount or a crash. "ostraka status" shows its
+progress, and when the disk can be removed.
 
 If the pool is not mounted, the command opens it and waits until the disk is
 empty.
 
-Example:
+Examples:
   ostraka disk drain photos /mnt/b --watch
+  ostraka disk drain photos /mnt/b --priority high
   ostraka disk remove photos /mnt/b`,
-  }).action(({ context, output, pool, open }, { disk: which, cancel, watch }) =>
+  }).action(({ context, output, pool, open }, { disk: which, cancel, watch, priority }) =>
     open(async (client, opened) => {
-      const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel }));
+      const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel, priority }));
       const { number, role } = answer.disk;
       const name = diskText(answer.disk);
       if (cancel) output.line(`${name} is in use again.`);

@@ -18,7 +18,7 @@ import { type Output, typedPaths } from '../../shared/output.js';
 import { POOL, unless } from '../../shared/parameters.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
-import { RATE, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+import { PACE, paceHelp, PRIORITY, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { finishInOtherPartitions, printSurvival } from './after-watch.js';
 import { printMetadata } from './check.js';
@@ -32,7 +32,7 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
   takes: {
     ...POOL,
     '--watch': 'show progress until the scrub ends',
-    ...RATE,
+    ...PACE,
     '--pause': 'pause the scrub',
     '--resume': 'resume a paused scrub',
     '--cancel': 'cancel the scrub; the next one starts from the beginning',
@@ -59,19 +59,22 @@ digests, scrub compares its parity with its data, rewrites the shards that it
 can identify as wrong, and stores the digests. If it cannot identify them, it
 lists the files and fails until they are restored or deleted.
 
-On an idle pool, scrub runs at the speed of the disks. While the pool is in use,
-it runs 1 % of the time. Heal, drain and rebalance have priority over it. After
-an unmount or a crash, it continues at the next mount.
+${paceHelp(1)}
+
+A scheduled scrub speeds up as needed to end within "scrub-interval". Heal,
+drain and rebalance go before a scrub. After an unmount or a crash, it continues
+at the next mount.
 
 On a mounted pool, the command starts the scrub and returns, unless --watch is
 given. If the pool is not mounted, the command opens it and waits until the
 scrub ends. If a scrub is already running, the command starts no second one, and
---rate changes its limit.
+--rate and --priority change its pace.
 
 Examples:
   ostraka scrub photos                   start a scrub, or show its progress
   ostraka scrub photos --watch           also wait, with a progress bar
   ostraka scrub photos --rate 200M       read at most 200 MiB/s in total
+  ostraka scrub photos --priority high   do not give way to users
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
 }).action(async ({ context, output, pool, remote, open }, { ifLeader, ...given }) => {
@@ -183,6 +186,7 @@ export const heal = remoteCommand('heal', 'rebuild missing or damaged shards, an
   takes: {
     ...POOL,
     '--watch': 'show progress until the heal ends',
+    ...PRIORITY,
     '--cancel': 'cancel the running heal; it starts again when a disk returns',
   },
   help: `
@@ -194,11 +198,11 @@ At the end, heal counts all blobs. It succeeds only if every shard is in its
 place on a disk that is online. Otherwise it reports what is missing and exits
 with an error. "ostraka status" shows when the blobs were last counted.
 
-While the pool is in use, heal runs 20 % of the time. Blobs with no redundancy
-left are rebuilt at full speed.
+${paceHelp(20)}
+Blobs with no redundancy left are always rebuilt at full speed.
 
 If the pool is not mounted, the command opens it and waits until heal ends.`,
-  examples: ['photos --watch'],
+  examples: ['photos --watch', 'photos --priority high'],
 }).action(({ context, output, open }, given) =>
   open((client, opened) => {
     const waits = waitsFor(given, opened);
@@ -244,7 +248,7 @@ export const rebalance = remoteCommand('rebalance', 'move data until the disks a
   takes: {
     ...POOL,
     '--watch': 'show progress until the rebalance ends',
-    ...RATE,
+    ...PACE,
     '--pause': 'pause the rebalance',
     '--resume': 'resume a paused rebalance',
     '--cancel': 'cancel the rebalance; data that was moved stays where it is',
@@ -258,9 +262,10 @@ Zones are respected, and redundancy is never reduced. The code and the zones may
 limit what can move, as when there are only as many disks as shards. The command
 then moves what it can and reports the levels.
 
-While the pool is in use, the rebalance runs 1 % of the time. Heal and drain
-have priority over it. It continues after an unmount or a crash. If the pool is
-not mounted, the command opens it and waits until the rebalance ends.`,
+${paceHelp(1)}
+
+Heal and drain go before it. It continues after an unmount or a crash. If the
+pool is not mounted, the command opens it and waits until the rebalance ends.`,
   examples: ['photos --watch', 'photos --rate 50M', 'photos --cancel'],
 }).action(({ context, output, open }, given) =>
   open(async (client, opened) => {
