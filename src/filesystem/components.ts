@@ -138,7 +138,6 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     writeBack,
     packer,
     fetcher,
-    reader,
     files,
     directories,
     quotas,

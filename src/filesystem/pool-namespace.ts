@@ -35,7 +35,6 @@ import { attributesOf, type ActiveInode } from '../namespace/inodes/active-inode
 import type { NamespaceOptions } from './options.js';
 import { placementOf, type Placement } from '../namespace/read/placement.js';
 import type { ReadResult } from '../namespace/read/reader.js';
-import { staleFileOf } from '../namespace/files/stale-file.js';
 import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
 import { statusOf } from '../namespace/content/space.js';
@@ -361,7 +360,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   staleFile(ino: Ino): StaleFile | undefined {
-    return staleFileOf(ino, this.#components);
+    return this.#components.files.staleFile(ino);
   }
 
   startsNearQuota(ino: Ino): boolean {

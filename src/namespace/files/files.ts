@@ -14,12 +14,13 @@ import type { Committer } from '../write/commits.js';
 import { hasCustomerKey } from '../../index/schema/object-rows.js';
 import { needsCustomerKey } from '../api/object-store.js';
 import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost, appends } from '../api/modes.js';
-import type { Attributes, Caller, Handle, Ino, NamespaceSettings } from '../api/namespace.js';
+import type { Attributes, Caller, Handle, Ino, NamespaceSettings, StaleFile } from '../api/namespace.js';
 import { attributesOf, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import type { Reader, ReadResult } from '../read/reader.js';
 import type { WriteBack } from '../write/write-back.js';
 import type { LockedFiles } from './locked-files.js';
+import { staleFileOf } from './stale-file.js';
 
 /** A file that the kernel has open. */
 export interface TakenOverFile {
@@ -189,6 +190,10 @@ export class Files {
     const { reader, writeBack } = this.#options;
     if (handles.length > 1 || top !== undefined || writeBack.staleSizes.has(ino)) return undefined;
     return row.size > 0 && row.size <= bytesMax ? reader.atHand(row) : undefined;
+  }
+
+  staleFile(ino: Ino): StaleFile | undefined {
+    return staleFileOf(ino, this.#options);
   }
 
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {

@@ -1,21 +1,21 @@
 /** Describes a file with a stale size (../write/stale-sizes.ts) to the front end, which keeps readers from the lost bytes. */
 import { Buffer } from 'node:buffer';
+import type { IndexStore } from '../../index/api/index-store.js';
 import type { Ino, StaleFile } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import type { Reader } from '../read/reader.js';
 import { nameOf } from '../transactions/entry-names.js';
-import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { WriteBack } from '../write/write-back.js';
 
 interface Parts {
-  readonly metadataStore: MetadataStore;
+  readonly index: IndexStore;
   readonly activeInodes: ActiveInodes;
   readonly writeBack: WriteBack;
   readonly reader: Reader;
 }
 
 /** See `Namespace.staleFile`. */
-export function staleFileOf(ino: Ino, { metadataStore, activeInodes, writeBack, reader }: Parts): StaleFile | undefined {
+export function staleFileOf(ino: Ino, { index, activeInodes, writeBack, reader }: Parts): StaleFile | undefined {
   const { staleSizes } = writeBack;
   if (!staleSizes.has(ino)) return undefined;
   const file = activeInodes.get(ino)?.handles[0];
@@ -32,7 +32,7 @@ export function staleFileOf(ino: Ino, { metadataStore, activeInodes, writeBack, 
     async closedEntry() {
       if (file !== undefined) return undefined;
       const row = await activeInodes.row(ino);
-      const name = await nameOf(metadataStore.index, row);
+      const name = await nameOf(index, row);
       return name === undefined ? undefined : { parent: row.parent, name };
     },
   };

@@ -154,8 +154,14 @@ t.test('a blob that lacks more shards than the code has parity', async (t) => {
   await writePoolFile(writer, 'file', Buffer.alloc(1 << 20, 7));
   await rig.close(writer);
   const pool = await rig.open(true);
-  for await (const { last } of surveyBlobs(pool.index, systemClock))
-    await recordEndangered(pool.index, new Map([[must(last, 'a blob'), [0, 1]]]));
+  const locations: Location[] = [];
+  for await (const { blobs } of surveyBlobs(pool.index, systemClock)) locations.push(...blobs.map(({ location }) => location));
+  const location = must(locations[0], 'a blob');
+  await recordEndangered(pool.index, new Map([[location.blob, [0, 1]]]));
+  t.match(await report(pool), { health: 'endangered', problems: [{ code: 'blobs-endangered' }] }, 'it can still be read');
+  for (const { disk, segment } of location.shards.slice(0, 2))
+    await truncate(join(must(pool.diskSet.disk(disk), 'it is online').directory, segmentPath(segment)), 0);
+  await t.rejects(pool.storage.read(location, 0, Buffer.alloc(location.bytes)));
   t.match(await report(pool), { health: 'failing', problems: [{ code: 'blobs-lost' }, { code: 'blobs-endangered' }] });
 });
 

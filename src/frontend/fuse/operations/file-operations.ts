@@ -156,9 +156,7 @@ export function openOperations(context: Context): Map<number, Operation> {
   ]);
 }
 
-export function fileOperations(context: Context): Map<number, Operation> {
-  const { namespace, outbox, meters, staleFiles } = context;
-
+function readOperation({ namespace, outbox, meters, staleFiles }: Context): Operation {
   function read(request: Request): Awaitable<void> {
     const asked = decodeRead(request);
     request.brief = asked.bytes <= READ_ALONE_BYTES_MAX;
@@ -180,6 +178,12 @@ export function fileOperations(context: Context): Map<number, Operation> {
       }
     });
   }
+
+  return read;
+}
+
+export function fileOperations(context: Context): Map<number, Operation> {
+  const { namespace, outbox, meters } = context;
 
   function write(request: Request): Awaitable<void> {
     const asked = decodeWrite(request);
@@ -245,7 +249,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
   }
 
   return new Map<number, Operation>([
-    [Opcode.READ, read],
+    [Opcode.READ, readOperation(context)],
     [Opcode.WRITE, write],
     [Opcode.FLUSH, flush],
     [Opcode.FSYNC, fsync],
