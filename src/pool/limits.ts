@@ -44,6 +44,12 @@ export const KEPT_BLOBS_PLACED_MS = 25 * 3_600_000;
 export const RENEWAL_PAUSE_MS = 30_000;
 export const RENEWAL_PAUSE_FACTOR = 20;
 
+/** The next index backup is expected to be this much larger than the newest. */
+export const BACKUP_GROWTH = 1.25;
+/** It is expected to take at least this much for each inode, and this share of the data, which allows 160 bytes for each full blob. */
+export const BACKUP_BYTES_PER_INODE = 100;
+export const BACKUP_SHARE_OF_DATA = 1 / 50_000;
+
 /** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
 export const CONVERT_RETRY_SECONDS = 600;
 export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
@@ -65,3 +71,16 @@ export const DEDUP_OVERDUE_MS = 3_600_000;
 /** Each run and each count scans all extents, so the next one waits this many times as long as a scan takes, and at least this time. */
 export const DEDUP_PAUSE_FACTOR = 50;
 export const DEDUP_PAUSE_MS = 30_000;
+
+/** How often the daemon looks at the disks that are out of use. */
+export const OUTAGE_POLL_MS = 5000;
+/** How often it records how long they have been. That matters only on a machine whose date does not survive a restart. */
+export const OUTAGE_SAVE_MS = 300_000;
+/** An outage is forgotten once its disk has worked for this long. The outages of a disk that comes and goes add up until then. */
+export const OUTAGE_FORGET_MS = 600_000;
+/** After a start, a disk gets this long to appear, even if `rebuild-after` has passed while the pool was closed. */
+export const OUTAGE_GRACE_MS = 120_000;
+/** How often a rebuild that waits for room measures it again. Each measurement needs a count of all shards. */
+export const REBUILD_PLAN_MS = 30_000;
+/** A rebuild begins only if it leaves this share of the remaining disks to the users. */
+export const REBUILD_FREE_SHARE = 0.05;

@@ -10,6 +10,7 @@ import { BLOB_BYTES_MAX, BLOB_SHARDS_MAX, COMMIT_INLINE_BYTES_MAX, FRAME_BYTES, 
 import type { Location } from '../base/data/location.js';
 import { Semaphore } from '../base/async/semaphore.js';
 import type { DigestRequest } from '../disk/device/stripe.js';
+import { takesWrites } from '../disk/disk-set.js';
 import { Damaged } from './operations/damaged.js';
 import { Freeing } from './operations/freeing.js';
 import { Inspector } from './operations/inspector.js';
@@ -174,7 +175,8 @@ class BlobStorage implements Storage {
     return sourceOf(this.#pool, location, bytes);
   }
 
-  async #write(blob: BlobId, { fields, data }: Encoded, { k, m, storageClass }: BlobProfile, streamed: boolean): Promise<StoredBlob> {
+  async #write(blob: BlobId, { fields, data }: Encoded, profile: BlobProfile, streamed: boolean): Promise<StoredBlob> {
+    const { k, m, storageClass, usesReserve } = profile;
     const shards = Array.from({ length: k + m }, (_, shard) => shard);
     const location: Location = { blob, ...fields, k, m, shards: shards.map(() => MISSING), ...(storageClass > 0 && { storageClass }) };
     const { stripeIo, poolId } = this.#pool.options;
@@ -182,7 +184,7 @@ class BlobStorage implements Storage {
     const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
     const fill: Fill = (records, watch) =>
       stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
-    const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed, digests: () => digests });
+    const result = await this.#writer.write({ purpose: 'store', usesReserve, location, shards, fill, streamed, digests: () => digests });
     return stored(result.blob.location);
   }
 
@@ -325,12 +327,26 @@ class BlobStorage implements Storage {
     return this.#freeing.scan(filter);
   }
 
+  freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
+    return this.#run(() => this.#freeing.freeMissed(proceeds));
+  }
+
   freeRecord(record: FoundRecord): Promise<void> {
     return this.#run(() => this.#freeing.freeRecord(record));
   }
 
   capacity(fresh = false, storageClass = 0): Promise<PoolCapacity> {
     return this.#run(() => this.#pool.space.capacity(this.#pool.classes.get(storageClass), fresh));
+  }
+
+  reserveForIndexBackup(bytes: number): void {
+    this.#pool.space.indexBackupBytes = bytes;
+  }
+
+  roomBytes(): ReadonlyMap<DiskNumber, number> {
+    const { space } = this.#pool;
+    const roomy = space.withRoom(space.dataMembers().filter(takesWrites), 0, 1);
+    return new Map(roomy.map(({ disk, freeBytes }) => [disk, freeBytes]));
   }
 
   indexRoomBytes(): Promise<number> {

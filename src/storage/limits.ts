@@ -23,6 +23,8 @@ export const SEGMENT_PREALLOCATE_BYTES = 64 * MiB;
 export const DISK_RESERVE_BYTES_MAX = 1 * GiB;
 /** The smallest reserve, which holds two log files. A very small disk reserves an eighth of its size instead. */
 export const DISK_RESERVE_BYTES_MIN = 64 * MiB;
+/** The fraction of the reserve that a repack leaves for the log, the replica and an index backup. */
+export const REPACK_RESERVE_LEFT = 0.25;
 /** The largest read of a segment scan. The scan crosses runs of zeros in steps of this size. */
 export const SCAN_READ_BYTES_MAX = 1 * MiB;
 /** A scan verifies small records in ranges of this size, one range ahead of its caller. Scrub paces itself in such steps. */
@@ -67,6 +69,8 @@ export const DAMAGED_RECORDS_MAX = 256;
 export const DAMAGED_BYTES_MAX = 64 * MiB;
 /** The number of discarded blobs that are remembered for a retry after a disk refused to free them. The next start finds any others. */
 export const DISCARDED_BLOBS_MAX = 1024;
+/** The records that are remembered until their disk returns and can free them: terabytes, in 48 MiB. The next start finds any others. */
+export const MISSED_FREES_MAX = 2 ** 21;
 /** The number of damaged shards that are remembered so as not to report them again. A repeated report does no harm. */
 export const DAMAGE_REPORTS_MAX = 16_384;
 /** The badly damaged blobs of which storage remembers whether they can be read. One that it has forgotten is read again. */

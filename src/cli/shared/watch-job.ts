@@ -15,6 +15,7 @@ import type { ConvertResult } from '../../durability/repair/convert.js';
 import type { DrainResult } from '../../durability/repair/drain.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
+import type { CompactResult } from '../../durability/space/compact.js';
 import type { DedupResult } from '../../durability/space/dedup.js';
 import { RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
 import { type JobReport, jobReport } from '../../monitoring/api/status-report.js';
@@ -38,6 +39,7 @@ interface Results {
   rebalance: RebalanceResult;
   convert: ConvertResult;
   dedup: DedupResult;
+  compact: CompactResult;
   check: CheckResult;
   snapshot: BackupResult;
   export: ExportResult;
@@ -95,9 +97,8 @@ and slows down to ${leastPercent} % of the time as they get busier. With --prior
 never slows down. With --priority low it gives way to every request.`;
 }
 
-/** The rate is in bytes per second, and 0 means no limit. */
-export const PACE = {
-  ...PRIORITY,
+/** The value is in bytes per second, and 0 means no limit. */
+export const RATE = {
   '--rate <RATE>': { about: 'limit the rate, such as 50M or 50MB/s; 0 means no limit', collect: collectRate },
 } as const;
 

@@ -34,12 +34,21 @@ function rateOf(job: PacedJob | undefined): number | undefined {
 }
 
 /**
+ * Validates the option `rate`.
+ * @throws OperatingError EINVAL
+ */
+export function checkRate({ rate }: JobOptions): void {
+  if (rate !== undefined && rate !== null && !(typeof rate === 'number' && Number.isFinite(rate) && rate >= 1))
+    throw new OperatingError('EINVAL', 'the rate must be a number of bytes per second, at least 1');
+}
+
+/**
  * Validates the options `rate` and `priority`.
  * @throws OperatingError EINVAL
  */
-export function checkPace({ rate, priority }: JobOptions): void {
-  if (rate !== undefined && rate !== null && !(typeof rate === 'number' && Number.isFinite(rate) && rate >= 1))
-    throw new OperatingError('EINVAL', 'the rate must be a number of bytes per second, at least 1');
+export function checkPace(options: JobOptions): void {
+  const { priority } = options;
+  checkRate(options);
   if (priority !== undefined && !PRIORITIES.some((known) => known === priority))
     throw new OperatingError('EINVAL', `the priority must be one of ${PRIORITIES.join(', ')}`);
 }

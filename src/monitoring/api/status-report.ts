@@ -16,7 +16,9 @@ import { classReportSchema, survivalSchema, awaitingReportSchema, survivalDetail
 import { compressionReportSchema } from './compression-report.js';
 import { frontEndReportSchema } from './front-end-report.js';
 import { quotasStatusSchema } from './quota-report.js';
+import { rebuildReportSchema } from './rebuild-report.js';
 import { s3ReportSchema, consoleReportSchema, uploadsSummarySchema } from './server-report.js';
+import { spaceReportSchema } from './space-report.js';
 
 /**
  * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the daemon died and left
@@ -119,6 +121,7 @@ export const diskReportSchema = v.object({
   present: about('Whether the disk can be read now.', flag),
   reason: about('Why it is offline.', v.nullable(text)),
   taken_offline: about('The operator took it offline with `disk offline`.', v.optional(flag)),
+  rebuild: about('Present for a data disk of an open pool that has gone out of use unplanned.', v.optional(rebuildReportSchema)),
   voter: about('Whether the disk is a voter.', flag),
   size_bytes: about("The size of the disk's file system. The used and free bytes also refer to the whole file system.", count),
   used_bytes: count,
@@ -263,7 +266,8 @@ export const statusReportSchema = v.object({
   /** The total space for user data, after redundancy. This and the used and free bytes are 0 while the pool is closed. */
   usable_bytes: count,
   used_bytes: count,
-  free_bytes: count,
+  free_bytes: about('The space for more data. It includes the reclaimable space, because a write waits for that.', count),
+  space: about('Divides the usable space. Null while the pool is closed.', v.nullish(spaceReportSchema)),
   compression: about('Null while the pool is closed.', v.nullish(compressionReportSchema)),
   dedup: about('Null while the pool is closed.', v.nullish(dedupReportSchema)),
   endangered_blobs: count,

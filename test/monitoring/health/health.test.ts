@@ -1,5 +1,5 @@
 /** Every fact that stops writes or lowers redundancy reaches the pool's health. */
-import { mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm, symlink, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import t from 'tap';
@@ -17,6 +17,8 @@ import { recordEndangered, surveyBlobs } from '../../../src/durability/survey/su
 import { decodeInode, encodeInode } from '../../../src/index/schema/inode-row.js';
 import { blobKey, inodeKey } from '../../../src/index/schema/tables.js';
 import { systemClock } from '../../../src/base/async/clock.js';
+import type { Location } from '../../../src/base/data/location.js';
+import { segmentPath } from '../../../src/storage/format/segment-format.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, writeFile as writePoolFile } from '../../pool/pool-rig.js';
 

@@ -9,7 +9,7 @@ import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { withPath } from '../../shared/path-on-pool.js';
 import { formatSince, formatSize } from '../../shared/values.js';
-import { controlJob, PACE, paceHelp, waitsFor, type JobOf } from '../../shared/watch-job.js';
+import { controlJob, RATE, PRIORITY, paceHelp, waitsFor, type JobOf } from '../../shared/watch-job.js';
 import type { OpenedPool } from '../../shared/with-pool.js';
 
 const CONTROLS = ['pause', 'resume', 'cancel', 'status'];
@@ -27,7 +27,8 @@ export const dedup = remoteCommand('dedup', 'make equal data share one copy, and
     '--path <DIR>': 'examine only this directory, given in the mount or from the root of the pool',
     '--dry-run': 'free nothing, and wait to report what a run would free',
     '--watch': 'show progress until the run ends, and report what it freed',
-    ...PACE,
+    ...RATE,
+    ...PRIORITY,
     '--pause': control('pause', 'pause the run'),
     '--resume': control('resume', 'resume a paused run'),
     '--cancel': control('cancel', 'cancel the run; data that is shared stays so'),

@@ -18,7 +18,7 @@ import { type Output, typedPaths } from '../../shared/output.js';
 import { POOL, unless } from '../../shared/parameters.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
-import { PACE, paceHelp, PRIORITY, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+import { RATE, paceHelp, PRIORITY, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { finishInOtherPartitions, printSurvival } from './after-watch.js';
 import { printMetadata } from './check.js';
@@ -32,7 +32,8 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
   takes: {
     ...POOL,
     '--watch': 'show progress until the scrub ends',
-    ...PACE,
+    ...RATE,
+    ...PRIORITY,
     '--pause': 'pause the scrub',
     '--resume': 'resume a paused scrub',
     '--cancel': 'cancel the scrub; the next one starts from the beginning',
@@ -248,7 +249,8 @@ export const rebalance = remoteCommand('rebalance', 'move data until the disks a
   takes: {
     ...POOL,
     '--watch': 'show progress until the rebalance ends',
-    ...PACE,
+    ...RATE,
+    ...PRIORITY,
     '--pause': 'pause the rebalance',
     '--resume': 'resume a paused rebalance',
     '--cancel': 'cancel the rebalance; data that was moved stays where it is',
