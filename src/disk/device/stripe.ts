@@ -133,7 +133,8 @@ export interface StripeIo {
   /**
    * Fills `out` with the blob's content from `offset`, and verifies every frame that it uses. It tries the data shards that hold the range,
    * and falls back to reconstruction from any k good records. Resolves with the records that were unusable. Rejects with EIO if some part
-   * of the range had fewer than k usable records, and the content of `out` is then undefined.
+   * of the range had fewer than k usable records, and the content of `out` is then undefined. One bad frame in the range may make a
+   * record unusable for all of it.
    */
   fetch(
     geometry: StripeGeometry,

@@ -257,7 +257,11 @@ export class SimulatedStripeIo implements StripeIo {
       haste.begin();
     });
     try {
-      return await this.#fetch(geometry, records, offset, out, haste);
+      const failures = await this.#fetch(geometry, records, offset, out, haste);
+      // Native code gives up a whole record at its first bad frame, and the layers above must cope with that.
+      const bad = failures.filter(({ error }) => error.code !== 'ETIME').length;
+      if (bad > 0 && records.length - bad < geometry.k) throw new OperatingError('EIO', `${bad} of ${records.length} records are damaged`);
+      return failures;
     } finally {
       ended?.();
     }
