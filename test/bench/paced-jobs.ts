@@ -92,6 +92,8 @@ export async function measurePacedJobs(t: Teardown, mebibytes: number, program?:
   await pool.mount();
   await age(pool, mebibytes);
   await ostraka('disk', 'add', pool.name, must(pool.disks[6], 'there are seven'));
+  // The first scrub would share the disks with the work that the ageing has left.
+  await ostraka('scrub', pool.name, '--watch');
   const files = await largeFiles(pool);
   const figures: PacedFigures[] = [];
   const measure = async (job: string, users: Users, work: Parameters<typeof beside>[2]): Promise<void> => {
