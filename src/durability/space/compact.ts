@@ -10,7 +10,7 @@ import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { COMPACT_JOB_SEGMENTS_MAX } from '../limits.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
-import { checkRate, Pace, rateOf } from '../jobs/pace.js';
+import { checkRate, Pace } from '../jobs/pace.js';
 
 export interface CompactOptions {
   readonly namespace: Pick<PoolNamespace, 'repacker' | 'space' | 'activity' | 'metadataStore'>;
@@ -64,12 +64,7 @@ export class Compact implements JobKind {
       copiedBytes += bytes;
       progress.advance(gained);
       progress.totalBytes = Math.max(progress.totalBytes, progress.doneBytes);
-      await pace.after(
-        0,
-        bytes,
-        () => context.wanted(),
-        () => rateOf(context.options),
-      );
+      await pace.after(0, bytes, () => context.wanted(), context);
       await pause();
     });
     await this.#compactSegments(pause);

@@ -8,6 +8,7 @@ import { formatCode } from '../../base/values/code.js';
 import type { SetMember } from '../../disk/disk-set.js';
 import { shortageCodes } from '../../disk/disk-watch.js';
 import type { DrainResult } from '../../durability/repair/drain.js';
+import { lateness } from '../../durability/scrub/deadline.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import { keepsUnknown } from '../../durability/space/orphans.js';
 import { diskLevel } from '../../durability/survey/survey.js';
@@ -88,7 +89,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, unavailableDisks(probed));
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, pool.storage, systemClock, unavailableDisks(probed));
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
@@ -177,6 +178,9 @@ function serviceFacts({ pool, name, targets, audit, s3 }: ReportOptions): Partia
   return {
     undecided: pool.log.external !== undefined && pool.namespace.gate.undecided ? name : undefined,
     targets,
+    scrubLate: pool.jobs.isActive('scrub')
+      ? lateness(pool.jobs.status('scrub'), pool.jobs.optionsOf('scrub'), systemClock.now().seconds)
+      : undefined,
     lostSecrets: pool.namespace.objects.accounts.accessKeys().filter(({ unopened }) => unopened !== undefined).length,
     auditFailure: audit?.failure && failureText(audit.failure),
     s3Failure: s3?.failure && failureText(s3.failure),

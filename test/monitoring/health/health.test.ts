@@ -1,5 +1,5 @@
 /** Every fact that stops writes or lowers redundancy reaches the pool's health. */
-import { mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm, symlink, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import t from 'tap';
@@ -17,6 +17,8 @@ import { recordEndangered, surveyBlobs } from '../../../src/durability/survey/su
 import { decodeInode, encodeInode } from '../../../src/index/schema/inode-row.js';
 import { blobKey, inodeKey } from '../../../src/index/schema/tables.js';
 import { systemClock } from '../../../src/base/async/clock.js';
+import type { Location } from '../../../src/base/data/location.js';
+import { segmentPath } from '../../../src/storage/format/segment-format.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, writeFile as writePoolFile } from '../../pool/pool-rig.js';
 
@@ -90,6 +92,7 @@ const cases: readonly (readonly [change: Partial<HealthFacts>, verdict: string, 
   [withOpen({ endangeredBlobs: 2, lostBlobs: 1 }), 'failing blobs-lost blobs-endangered'],
   [withOpen({ damagedRows: 1 }), 'endangered index-damaged'],
   [withOpen({ scrubDamage: 'parity is wrong' }), 'endangered scrub-damage'],
+  [withOpen({ scrubLate: 'it is paused' }), 'degraded scrub-late'],
   [withOpen({ checkFindings: 1 }), 'degraded check-damage'],
   [withOpen({ troubles: [{ service: 'compaction', code: 'EIO', message: 'it failed' }] }), 'degraded service'],
 ];
@@ -153,8 +156,14 @@ t.test('a blob that lacks more shards than the code has parity', async (t) => {
   await writePoolFile(writer, 'file', Buffer.alloc(1 << 20, 7));
   await rig.close(writer);
   const pool = await rig.open(true);
-  for await (const { last } of surveyBlobs(pool.index, systemClock))
-    await recordEndangered(pool.index, new Map([[must(last, 'a blob'), [0, 1]]]));
+  const locations: Location[] = [];
+  for await (const { blobs } of surveyBlobs(pool.index, systemClock)) locations.push(...blobs.map(({ location }) => location));
+  const location = must(locations[0], 'a blob');
+  await recordEndangered(pool.index, new Map([[location.blob, [0, 1]]]));
+  t.match(await report(pool), { health: 'endangered', problems: [{ code: 'blobs-endangered' }] }, 'it can still be read');
+  for (const { disk, segment } of location.shards.slice(0, 2))
+    await truncate(join(must(pool.diskSet.disk(disk), 'it is online').directory, segmentPath(segment)), 0);
+  await t.rejects(pool.storage.read(location, 0, Buffer.alloc(location.bytes)));
   t.match(await report(pool), { health: 'failing', problems: [{ code: 'blobs-lost' }, { code: 'blobs-endangered' }] });
 });
 
