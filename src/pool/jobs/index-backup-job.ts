@@ -60,6 +60,16 @@ interface Listed {
   readonly seconds: number;
 }
 
+/** Repeats a backup whose view a busy index has ended. The second view reads a copy of the index. */
+async function withSecondView(write: () => Promise<BackupResult>): Promise<BackupResult> {
+  try {
+    return await write();
+  } catch (thrown) {
+    if (!isErrno(thrown, 'EBUSY')) throw thrown;
+    return write();
+  }
+}
+
 /** Returns the header of an export of this view. */
 export function aboutView(view: IndexView, { membership }: DiskSet, clock: Pick<Clock, 'now'>): ExportAbout {
   const { poolId, poolName } = membership;
@@ -154,12 +164,7 @@ export class BackupJobs {
    * @throws OperatingError if no disk could store it
    */
   async take(context?: JobContext): Promise<BackupResult> {
-    const write = (): Promise<BackupResult> => this.#write(new Counted(context, this.#options.clock), false);
-    // The second view reads a copy of the index.
-    const result = await write().catch((thrown: unknown) => {
-      if (!isErrno(thrown, 'EBUSY')) throw thrown;
-      return write();
-    });
+    const result = await withSecondView(() => this.#write(new Counted(context, this.#options.clock), false));
     await this.#expire(this.#options.settings().snapshotKeep, result.name);
     return result;
   }
@@ -173,7 +178,7 @@ export class BackupJobs {
   async renew(checkRunning: () => void): Promise<void> {
     const { clock, settings } = this.#options;
     const before = this.completeStamp;
-    const write = (): Promise<BackupResult> => this.#write(new Counted(undefined, clock, checkRunning), true);
+    const write = (): Promise<BackupResult> => withSecondView(() => this.#write(new Counted(undefined, clock, checkRunning), true));
     let result = await write().catch(ignoreFailure);
     checkRunning();
     if (result === undefined || this.completeStamp === before) {

@@ -3,7 +3,7 @@
  * with a `kill -9` in between. The collector and the compactor alone must shrink each disk's `segments/` to the size of the remaining
  * files, and to its initial size once those are deleted too. `df` of the mount must follow, with no requirement on speed.
  *
- * The remaining small files are adjacent, because packs with scattered holes wait for the packer's scan every five minutes
+ * The remaining small files are adjacent, because packs with scattered holes are repacked only every five minutes
  * (test/namespace/packing/repack.test.ts). The index and its log in `quorum/` shrink by their own rules and are counted separately.
  */
 import t from 'tap';
