@@ -1,6 +1,6 @@
 /** The automatic rebuild of a disk that is out of use, as the status shows it. */
 import * as v from 'valibot';
-import { about, count, text, type Infer } from '../../base/data/schemas.js';
+import { about, count, text } from '../../base/data/schemas.js';
 
 export const rebuildReportSchema = v.object({
   state: about(
@@ -11,4 +11,3 @@ export const rebuildReportSchema = v.object({
   due_at: about('While it waits: when it begins, in seconds since 1970.', v.nullable(count)),
   reason: about('Why the shards cannot be rebuilt, if that is known.', v.nullable(text)),
 });
-export type RebuildReport = Infer<typeof rebuildReportSchema>;
