@@ -29,6 +29,8 @@ export const PACE_SLEEP_MS_MIN = 2;
 export const PACE_LIGHT_LOAD = 0.3;
 /** From this load on, the users want all that the pool can do, and a job takes only its least share of the time. */
 export const PACE_HEAVY_LOAD = 0.8;
+/** A scrub must end within this time if nothing tells its schedule. The timer of `systemd install` is monthly by default. */
+export const SCRUB_DAYS_USUAL = 30;
 /** The least share of scrub and rebalance, and that of a job with low priority. It leaves the 99th percentile of latency unchanged. */
 export const PACE_SHARE = 0.01;
 /** The least share of heal and drain, which restore or keep redundancy. Blobs with no redundancy left are rebuilt at full speed. */

@@ -95,7 +95,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const linkedLocks = new LinkedLocks(index, clock, metadataStore.clockWatch);
   metadataStore.hooks.guardLocks = lockGuard(metadataStore, linkedLocks);
   const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
-  const files = new Files({ index, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
+  const files = new Files({ index, clock, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
   const [xattrs, activity] = [new Xattrs(metadataStore, activeInodes, fileClock), new Activity(clock)];
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;

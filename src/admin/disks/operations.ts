@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { about, count, flag, texts, type Infer, text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { JobOptions } from '../../durability/jobs/job.js';
-import { PRIORITIES, type Priority } from '../../durability/jobs/pace.js';
+import { PRIORITIES, type Priority } from '../../durability/jobs/priority.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { resolvePlace } from '../../disk/places.js';

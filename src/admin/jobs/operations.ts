@@ -5,18 +5,21 @@ import { refuse } from '../../base/errors.js';
 import { DAY_MS, DAY_SECONDS } from '../../base/limits.js';
 import { SCRUB_DAYS_MAX } from '../../config/settings.js';
 import type { JobOptions } from '../../durability/jobs/job.js';
+import { SCRUB_DAYS_USUAL } from '../../durability/limits.js';
+import type { Deadline } from '../../durability/scrub/deadline.js';
 import { jobReportSchema } from '../../monitoring/api/status-report.js';
 import { CONTROL_NAME } from '../../namespace/api/namespace.js';
 import { nextScrub } from '../../pool/jobs/scrub-schedule.js';
 import type { Pool } from '../../pool/pool.js';
+import type { Host } from '../api/host.js';
 import { probeDisksNow } from '../api/members.js';
 import { nothing, operation, scoped } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 
-const { kind, state, message, result } = jobReportSchema.entries;
+const { kind, state, priority, message, result } = jobReportSchema.entries;
 const amounts = { doneBytes: count, doneItems: count, message, result };
 const jobSchema = v.object({
-  ...{ kind, state, ...amounts, totalBytes: count, totalItems: count, ratePerSecond: decimal },
+  ...{ kind, state, priority, ...amounts, totalBytes: count, totalItems: count, ratePerSecond: decimal },
   ...{ secondsLeft: v.nullable(decimal), startedAt: v.nullable(count), finishedAt: v.nullable(count) },
 });
 const runSchema = v.object({ outcome: v.picklist(['done', 'failed', 'cancelled']), startedAt: count, finishedAt: count, ...amounts });
@@ -49,6 +52,21 @@ const taskSchema = v.object({
   last_success_at: about('Seconds since 1970.', v.nullable(count)),
   reason: about('Why the task fails or is held.', v.nullable(text)),
 });
+
+/** Gives a new scrub its deadline, because a timer may have started it. The option `within` also moves that of a running one. */
+function scrubOptions({ jobs, settings }: Pool, nowSeconds: number, { within, ...options }: JobOptions = {}): JobOptions {
+  if (within === undefined && jobs.isActive('scrub')) return options;
+  const seconds = within ?? (settings.scrubIntervalMs / 1000 || SCRUB_DAYS_USUAL * DAY_SECONDS);
+  if (typeof seconds !== 'number' || !Number.isSafeInteger(seconds) || seconds < 1)
+    refuse('EINVAL', 'the option "within" of scrub must be a number of seconds, at least 1');
+  const deadline: Deadline = { from: nowSeconds, at: nowSeconds + seconds };
+  return { ...options, deadline };
+}
+
+async function startOptions({ pool, clock }: Host, kind: string, options: JobOptions | undefined): Promise<JobOptions | undefined> {
+  if (kind === 'dedup') return dedupOptions(pool, options);
+  return kind === 'scrub' ? scrubOptions(pool, clock.now().seconds, options) : options;
+}
 
 export const jobOperations = [
   operation({
@@ -93,7 +111,7 @@ export const jobOperations = [
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
       options: about(
         '`rate` in bytes per second and `priority` (low, normal or high), which a start also changes in a running job; ' +
-          'for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',
+          'for a scrub `within`, the seconds in which it must end; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',
         v.optional(v.record(text, v.unknown())),
       ),
     },
@@ -102,7 +120,7 @@ export const jobOperations = [
     async run(host, request) {
       const starts = request.action === 'start';
       if (starts) await probeDisksNow(host);
-      const options = starts && request.kind === 'dedup' ? await dedupOptions(host.pool, request.options) : request.options;
+      const options = starts ? await startOptions(host, request.kind, request.options) : request.options;
       return host.pool.jobs.request(request.kind, request.action, options);
     },
   }),

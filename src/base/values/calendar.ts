@@ -4,7 +4,16 @@
  */
 import { DAY_MS } from '../limits.js';
 
-const SHORTHANDS = /^(minutely|hourly|daily|weekly|monthly|quarterly|yearly|ann?ually|(bi|semi)-?annually)$/i;
+/** The shorthands, and the days on which they occur. */
+const SHORTHANDS: readonly (readonly [RegExp, string])[] = [
+  [/^(minutely|hourly|daily)$/i, '*-*-*'],
+  [/^weekly$/i, 'Mon'],
+  [/^monthly$/i, '*-*-01'],
+  [/^quarterly$/i, '*-01,04,07,10-01'],
+  [/^(bi|semi)-?annually$/i, '*-01,07-01'],
+  [/^(yearly|ann?ually)$/i, '*-01-01'],
+];
+const GAP_SEARCH_DAYS = 4 * 366;
 const WEEKDAYS = ['monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday', 'sunday'];
 const YEAR_MAX = 2199;
 const ITEMS_MAX = 240;
@@ -84,21 +93,40 @@ function isTime(text: string): boolean {
   return more === undefined && !fields.includes(undefined);
 }
 
+/** Returns the test of the days on which an event occurs, or undefined if systemd would refuse the event. It must be no shorthand. */
+function parseEvent(event: string): ((day: Date) => boolean) | undefined {
+  const words = event.split(/ +/);
+  const take = (pattern: RegExp, otherwise: string): string => (pattern.test(words[0] ?? '') ? (words.shift() ?? '') : otherwise);
+  const weekday = parseWeekdays(take(/^[a-z]/i, 'Mon..Sun'));
+  const date = parseDate(take(/^[^:]+$/, '*-*'));
+  if (weekday === undefined || date === undefined || !isTime(take(/:/, '0:0')) || words.length > 0) return undefined;
+  return (day) => weekday((day.getUTCDay() + 6) % 7) && date(day);
+}
+
+function daysOf(text: string): ((day: Date) => boolean) | undefined {
+  const event = text.trim().replace(/ +utc$/i, '');
+  const shorthand = SHORTHANDS.find(([pattern]) => pattern.test(event));
+  return parseEvent(shorthand?.[1] ?? event);
+}
+
+/**
+ * Returns the shortest time between two days on which a valid event occurs, in days, or undefined if it does not recur within some years.
+ * @param text as for `checkCalendar`
+ */
+export function shortestGapDays(text: string, nowMs: number): number | undefined {
+  const occurs = daysOf(text);
+  const days = Array.from({ length: GAP_SEARCH_DAYS }, (_, day) => day).filter((day) => occurs?.(new Date(nowMs + day * DAY_MS)));
+  const gaps = days.slice(1).map((day, previous) => day - (days[previous] ?? 0));
+  return gaps.length === 0 ? undefined : Math.min(...gaps);
+}
+
 /**
  * Returns `invalid` if systemd would refuse the event, and `never` if it matches no day from `nowMs` on.
  * @param text without a time zone other than UTC
  */
 export function checkCalendar(text: string, nowMs: number): 'valid' | 'invalid' | 'never' {
-  const words = text
-    .trim()
-    .replace(/ +utc$/i, '')
-    .split(/ +/);
-  if (SHORTHANDS.test(words.join(' '))) return 'valid';
-  const take = (pattern: RegExp, otherwise: string): string => (pattern.test(words[0] ?? '') ? (words.shift() ?? '') : otherwise);
-  const weekday = parseWeekdays(take(/^[a-z]/i, 'Mon..Sun'));
-  const date = parseDate(take(/^[^:]+$/, '*-*'));
-  if (weekday === undefined || date === undefined || !isTime(take(/:/, '0:0')) || words.length > 0) return 'invalid';
-  for (const day = new Date(nowMs); day.getUTCFullYear() <= YEAR_MAX; day.setTime(day.getTime() + DAY_MS))
-    if (weekday((day.getUTCDay() + 6) % 7) && date(day)) return 'valid';
+  const occurs = daysOf(text);
+  if (occurs === undefined) return 'invalid';
+  for (const day = new Date(nowMs); day.getUTCFullYear() <= YEAR_MAX; day.setTime(day.getTime() + DAY_MS)) if (occurs(day)) return 'valid';
   return 'never';
 }

@@ -8,7 +8,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { parseRate, formatBytes } from '../../base/values/size.js';
-import { PRIORITIES, type Priority } from '../../durability/jobs/pace.js';
+import { PRIORITIES, type Priority } from '../../durability/jobs/priority.js';
 import { type JobRun, isActive, type Job } from '../../durability/jobs/progress.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import type { ConvertResult } from '../../durability/repair/convert.js';
@@ -169,6 +169,7 @@ function progressOf(job: Job): Progress {
   else if (totalItems > 0) details.push(`${doneItems} of ${totalItems}`);
   else if (doneItems > 0) details.push(String(doneItems));
   if (running && ratePerSecond > 0) details.push(bytes ? `${formatBytes(ratePerSecond)}/s` : `${Math.round(ratePerSecond)}/s`);
+  if (job.priority !== undefined) details.push(`${job.priority} priority`);
   return {
     label: kind,
     state: running ? undefined : state,

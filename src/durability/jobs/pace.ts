@@ -9,6 +9,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { PACE_HEAVY_LOAD, PACE_IDLE_MS, PACE_LIGHT_LOAD, PACE_SHARE, PACE_SLEEP_MS, PACE_SLEEP_MS_MIN } from '../limits.js';
 import type { JobContext, JobOptions } from './job.js';
+import { PRIORITIES } from './priority.js';
 
 /** The pool's foreground activity. */
 export interface Usage {
@@ -19,10 +20,6 @@ export interface Usage {
   /** The recent share of the time in which requests were in flight, from 0 to 1. */
   readonly load: number;
 }
-
-/** How far a job gives way to users: `low` to any request, `normal` as far as they keep the pool busy, and `high` not at all. */
-export const PRIORITIES = ['low', 'normal', 'high'] as const;
-export type Priority = (typeof PRIORITIES)[number];
 
 /** The job whose current options a pace follows. */
 export type PacedJob = Pick<JobContext, 'options'>;

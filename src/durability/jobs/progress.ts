@@ -3,6 +3,7 @@
  * updates; it smooths the rate with an exponentially weighted average, so that the estimated time left does not jump.
  */
 import type { Clock } from '../../base/async/clock.js';
+import type { Priority } from './priority.js';
 
 /**
  * An `idle` job has never run. A `waiting` job is queued behind another job, or is about to resume. A `paused` job was paused by the operator. The
@@ -23,6 +24,8 @@ export interface Job {
   readonly ratePerSecond: number;
   /** Null if there is no estimate. */
   readonly secondsLeft: number | null;
+  /** Present if the operator has given the current run a priority. */
+  readonly priority?: Priority | undefined;
   readonly startedAt: number | null;
   readonly finishedAt: number | null;
   /** What the job is doing, or why it failed. */

@@ -1,5 +1,5 @@
 /**
- * Keeps a scheduled scrub within its interval. The scrub has a timetable that spreads its bytes evenly over most of that time. Whenever it
+ * Keeps a scrub within the interval of its schedule. The scrub has a timetable that spreads its bytes evenly over most of that time. Whenever it
  * is behind, it runs with high priority, so that it takes just as much from the users as it needs.
  */
 import * as v from 'valibot';
@@ -13,7 +13,7 @@ const END_SHARE = 0.9;
 /** A scrub that lags less than this share of its bytes is not reported, because its rate is not that of high priority yet. */
 const LAG_SHARE_MIN = 0.05;
 
-/** The option `deadline` of a scheduled scrub, in seconds since 1970. */
+/** The option `deadline` of a scrub, in seconds since 1970. */
 const deadlineSchema = v.object({ from: v.number(), at: v.number() });
 export type Deadline = v.InferOutput<typeof deadlineSchema>;
 
@@ -40,7 +40,7 @@ export function withUrgency(options: JobOptions, progress: Amounts, nowSeconds: 
   return isBehind && options.priority !== 'low' ? { ...options, priority: 'high' } : options;
 }
 
-/** Returns why a scheduled scrub that is in progress cannot end within its interval, or undefined if it can. */
+/** Returns why a scrub that is in progress cannot end within its interval, or undefined if it can. */
 export function lateness(job: Job, options: JobOptions | undefined, nowSeconds: number): string | undefined {
   const deadline = options && deadlineOf(options);
   if (options === undefined || deadline === undefined) return undefined;
@@ -51,5 +51,5 @@ export function lateness(job: Job, options: JobOptions | undefined, nowSeconds: 
   if (job.state === 'waiting') return 'it waits for another job';
   if (options.priority === 'low') return 'its priority is low. Change that with "ostraka scrub --priority normal"';
   if (typeof options.rate === 'number') return 'its rate is limited. Lift the limit with "ostraka scrub --rate 0"';
-  return 'it already runs at full speed. Raise the setting "scrub-interval", or keep the pool running for longer';
+  return 'it already runs at full speed. Scrub less often, or keep the pool running for longer';
 }

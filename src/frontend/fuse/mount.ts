@@ -134,8 +134,11 @@ export class FuseMount implements Mount {
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
     await this.invalidateInode(ino, true).catch(ignoreFailure);
-    await this.#evict(ino).catch(ignoreFailure);
+    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
+    else if (this.#namespace.staleFile?.(ino) !== undefined) this.#evictions.add(ino);
   });
+  /** They have their own queue, because the search for a file's hard links may take long. */
+  readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreFailure));
   readonly #namespace: MountOptions['namespace'];
   readonly #outdated: OutdatedCaches | undefined;
   #isClosed = false;
@@ -343,13 +346,12 @@ export class FuseMount implements Mount {
   }
 
   /** Before Linux 6.18, the kernel drops an inode only with its last cached name. That is worth its cost only for a wrong size. */
-  async #evict(ino: Ino): Promise<void> {
-    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) {
-      await this.#notifications.send(encodePrune(ino));
-      return;
+  async #evictByName(ino: Ino): Promise<void> {
+    const names = (await this.#namespace.staleFile?.(ino)?.namesIfClosed()) ?? [];
+    for (const { parent, name } of names) {
+      if (this.#handedOver || this.#isClosed) return;
+      await this.#notifications.send(encodeInvalidateEntry(parent, name, false));
     }
-    const entry = await this.#namespace.staleFile?.(ino)?.closedEntry();
-    if (entry !== undefined) await this.#notifications.send(encodeInvalidateEntry(entry.parent, entry.name, false));
   }
 
   forgotten(): Promise<void> {

@@ -7,6 +7,7 @@ import { type Infer, about, text, count, flag, decimal, texts } from '../../base
 import { plural } from '../../base/plural.js';
 import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
+import { PRIORITIES } from '../../durability/jobs/priority.js';
 import type { Job } from '../../durability/jobs/progress.js';
 import { backupReportSchema, mirrorReportSchema } from '../../backup/backup-report.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
@@ -158,6 +159,7 @@ export const jobReportSchema = v.object({
   total_items: count,
   rate_per_second: about('In bytes, or in items if the job counts no bytes.', decimal),
   seconds_left: v.nullable(decimal),
+  priority: about('Present if the current run was given a priority.', v.optional(v.picklist(PRIORITIES))),
   started_at: v.nullable(count),
   finished_at: v.nullable(count),
   message: v.nullable(text),
@@ -176,6 +178,7 @@ export function jobReport(job: Job): JobReport {
     total_items: job.totalItems,
     rate_per_second: Math.round(job.ratePerSecond),
     seconds_left: job.secondsLeft,
+    ...(job.priority && { priority: job.priority }),
     started_at: job.startedAt,
     finished_at: job.finishedAt,
     message: job.message,
@@ -194,6 +197,7 @@ export function jobOf(report: JobReport): Job {
     totalItems: report.total_items,
     ratePerSecond: report.rate_per_second,
     secondsLeft: report.seconds_left,
+    ...(report.priority && { priority: report.priority }),
     startedAt: report.started_at,
     finishedAt: report.finished_at,
     message: report.message,

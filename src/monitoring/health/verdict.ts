@@ -50,7 +50,7 @@ export interface OpenPoolFacts {
   /** Why the S3 server is not running although it is enabled. */
   readonly s3Failure?: string | undefined;
   readonly auditFailure?: string | undefined;
-  /** Why the scheduled scrub cannot end within its interval. */
+  /** Why the scrub cannot end by its deadline. */
   readonly scrubLate?: string | undefined;
   readonly targets?: readonly TargetReport[] | undefined;
   /** The access keys whose secrets the pool cannot open. */
@@ -311,7 +311,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
   if (open.auditFailure !== undefined) yield problem('audit', 'degraded', `The audit log cannot be written: ${open.auditFailure}`);
   for (const target of open.targets ?? []) if (target.dropped > 0) yield problem('target', 'degraded', droppedText(target));
   if (open.scrubLate !== undefined)
-    yield problem('scrub-late', 'degraded', `The scheduled scrub cannot end within its interval: ${open.scrubLate}`);
+    yield problem('scrub-late', 'degraded', `The scrub cannot end before the next one is due: ${open.scrubLate}`);
   for (const { service, message, code } of troubles)
     yield problem('service', 'degraded', `A background task failed and will be retried: ${service}: ${message} (${code})`);
 }

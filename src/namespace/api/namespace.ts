@@ -127,6 +127,11 @@ export interface OpenPlace {
   readonly offset: number;
 }
 
+export interface EntryName {
+  readonly parent: Ino;
+  readonly name: string;
+}
+
 /** A file whose size the kernel may have wrong. It must be used at once. */
 export interface StaleFile {
   /** The true size, if the file is open and the kernel may have a smaller one because a truncation was lost. */
@@ -135,8 +140,8 @@ export interface StaleFile {
   byteAt(offset: number): Promise<number | undefined>;
   /** Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost. */
   lacks(start: number, end: number): boolean;
-  /** Returns a name of the file, unless it is open or none is known. */
-  closedEntry(): Promise<{ readonly parent: Ino; readonly name: string } | undefined>;
+  /** Returns the names of the file, or none if it is open. That may take a search of all directories. */
+  namesIfClosed(): Promise<EntryName[]>;
 }
 
 export interface Namespace {

@@ -2,6 +2,7 @@
  * Open files and the operations on their handles. The kernel merges writes and sends them late, with any handle of the file, so written
  * data belongs to the inode. A handle knows only whether it may write, which error it still has to report, and its read pattern.
  */
+import type { Clock } from '../../base/async/clock.js';
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { withFinally, withRollback, when, type Awaitable } from '../../base/async/awaitable.js';
@@ -33,6 +34,7 @@ export interface TakenOverFile {
 
 export interface FilesOptions {
   readonly index: IndexStore;
+  readonly clock: Pick<Clock, 'yield'>;
   readonly activeInodes: ActiveInodes;
   readonly writeBack: WriteBack;
   readonly committer: Committer;

@@ -1,21 +1,23 @@
 /** Describes a file with a stale size (../write/stale-sizes.ts) to the front end, which keeps readers from the lost bytes. */
 import { Buffer } from 'node:buffer';
+import type { Clock } from '../../base/async/clock.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { Ino, StaleFile } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import type { Reader } from '../read/reader.js';
-import { nameOf } from '../transactions/entry-names.js';
+import { allNamesOf } from '../transactions/entry-names.js';
 import type { WriteBack } from '../write/write-back.js';
 
 interface Parts {
   readonly index: IndexStore;
+  readonly clock: Pick<Clock, 'yield'>;
   readonly activeInodes: ActiveInodes;
   readonly writeBack: WriteBack;
   readonly reader: Reader;
 }
 
 /** See `Namespace.staleFile`. */
-export function staleFileOf(ino: Ino, { index, activeInodes, writeBack, reader }: Parts): StaleFile | undefined {
+export function staleFileOf(ino: Ino, { index, clock, activeInodes, writeBack, reader }: Parts): StaleFile | undefined {
   const { staleSizes } = writeBack;
   if (!staleSizes.has(ino)) return undefined;
   const file = activeInodes.get(ino)?.handles[0];
@@ -29,11 +31,8 @@ export function staleFileOf(ino: Ino, { index, activeInodes, writeBack, reader }
       content.release();
       return byte;
     },
-    async closedEntry() {
-      if (file !== undefined) return undefined;
-      const row = await activeInodes.row(ino);
-      const name = await nameOf(index, row);
-      return name === undefined ? undefined : { parent: row.parent, name };
+    async namesIfClosed() {
+      return file === undefined ? allNamesOf(index, clock, await activeInodes.row(ino)) : [];
     },
   };
 }

@@ -16,6 +16,7 @@ import type { ServiceParts } from '../../durability/jobs/parts.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { TaskStatus } from '../../base/tasks/task.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
+import { PRIORITIES } from '../../durability/jobs/priority.js';
 import { Progress, type Job, type JobRun } from '../../durability/jobs/progress.js';
 import { readOnlyError } from '../../index/api/index-store.js';
 import { JOB_OPTIONS_LENGTH_MAX, JOB_SAVE_INTERVAL_MS } from '../limits.js';
@@ -177,7 +178,17 @@ export class JobRunner {
       const idle = state !== 'running';
       const rate = idle ? nothing : { ratePerSecond: progress.ratePerSecond, secondsLeft: progress.secondsLeft };
       const counts = { doneBytes, totalBytes, doneItems, totalItems, ratePerSecond: rate.ratePerSecond, secondsLeft: rate.secondsLeft };
-      return { kind: name, state, ...counts, startedAt, finishedAt: null, message, result: last?.result ?? null };
+      const priority = PRIORITIES.find((known) => known === run.options.priority);
+      return {
+        kind: name,
+        state,
+        ...counts,
+        ...(priority && { priority }),
+        startedAt,
+        finishedAt: null,
+        message,
+        result: last?.result ?? null,
+      };
     }
     if (last === undefined)
       return { kind: name, state: 'idle', ...nothing, startedAt: null, finishedAt: null, message: null, result: null };

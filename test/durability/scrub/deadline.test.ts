@@ -3,7 +3,8 @@ import t from 'tap';
 import { DAY_SECONDS, KiB } from '../../../src/base/limits.js';
 import type { JobOptions } from '../../../src/durability/jobs/job.js';
 import type { Job } from '../../../src/durability/jobs/progress.js';
-import { lateness, withUrgency } from '../../../src/durability/scrub/deadline.js';
+import { type Deadline, lateness, withUrgency } from '../../../src/durability/scrub/deadline.js';
+import { ask } from '../../admin/ask.js';
 import { writeFile } from '../../pool/pool-rig.js';
 import { World } from '../../simulation/world/world.js';
 
@@ -50,10 +51,12 @@ async function scrubMs(intervalSeconds: number | undefined): Promise<number> {
   await world.time.pass(20_000);
   void pool.namespace.activity.during(() => new Promise(() => undefined));
   await world.time.pass(5000);
-  const from = world.clockOf(pool).now().seconds;
-  const options = intervalSeconds === undefined ? {} : { deadline: { from, at: from + intervalSeconds } };
+  const options = intervalSeconds === undefined ? {} : { within: intervalSeconds };
   const beganMs = world.time.nowMs;
-  await world.within(pool.jobs.start('scrub', options), LIMIT_MS, 'the start');
+  const starting = ask(pool, { verb: 'job', kind: 'scrub', action: 'start', options }, { clock: world.clockOf(pool) });
+  await world.within(starting, LIMIT_MS, 'the start');
+  const { from, at } = pool.jobs.optionsOf('scrub')?.deadline as Deadline;
+  t.equal(at - from, intervalSeconds ?? 30 * DAY_SECONDS);
   while (pool.jobs.isActive('scrub')) await world.time.pass(100);
   t.equal(pool.jobs.status('scrub').state, 'done');
   return world.time.nowMs - beganMs;

@@ -3,7 +3,7 @@
  * program keeps the file open, so that the kernel cannot forget the size that the lost write gave it.
  */
 import t, { type Test } from 'tap';
-import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
+import { link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
@@ -118,6 +118,18 @@ for (const { name, options, ownsSizes, preload, restarts } of MOUNTS)
       });
     await pool.unmount();
   });
+
+t.test('an old kernel forgets a file with several hard links', async (t) => {
+  const pool = await TestPool.create(t, { disks: 3 });
+  pool.env.NODE_OPTIONS = `--import=${new URL('./old-kernel-target.js', import.meta.url).href}`;
+  await pool.mount();
+  const path = await fileOverQuota(pool, 'links');
+  for (const name of ['second', 'third']) await link(path, join(pool.at('links'), name));
+  await append(path, pattern(MiB, 4));
+  await until('the file can be read', () => isIntact(pool.at('links/second'), OLD));
+  t.equal((await stat(path)).size, OLD.length);
+  await pool.unmount();
+});
 
 t.test('the lost range lies within one page', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });

@@ -74,6 +74,7 @@ t.test('a scrub goes on after kill -9, where it was', async (t) => {
   await randomFile(pool.at('big'), 96 * 1024 ** 2);
   await pool.ostraka(['sync', pool.name]);
   await pool.ostraka(['scrub', pool.name, '--rate', '12M']);
+  await pool.ostraka(['scrub', pool.name, '--priority', 'high', '--within', '2h']);
   const status = (): Promise<JobJson> => json(pool, 'scrub', '--status');
   await until('some of it is read', async () => (await status()).job.done_bytes > 80 * 1024 ** 2, 60_000, 100);
   await pool.kill9();
@@ -83,7 +84,7 @@ t.test('a scrub goes on after kill -9, where it was', async (t) => {
   t.ok(job.done_bytes > 5 * 1024 ** 2, `${job.done_bytes} bytes were not read again`);
   await pool.ostraka(['scrub', pool.name, '--pause']);
   await until('it is paused', async () => (await status()).job.state === 'paused');
-  t.match((await pool.ostraka(['status', pool.name])).stdout, /scrub {2}paused/);
+  t.match((await pool.ostraka(['status', pool.name])).stdout, /scrub {2}paused.*high priority/);
   await pool.ostraka(['scrub', pool.name, '--rate', '0', '--watch'], { limitMs: 60_000 });
   const done = await status();
   t.match(done, { job: { state: 'done', result: { badRecords: 0, missingRecords: 0, disks: 6 } } });

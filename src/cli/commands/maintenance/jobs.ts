@@ -1,10 +1,11 @@
 /** `ostraka scrub`, `heal` and `rebalance`: start, watch and control the jobs that keep the shards of a pool intact and evenly spread. */
+import { InvalidArgumentError } from 'commander';
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, isErrno, orElse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { formatDuration } from '../../../base/values/duration.js';
+import { formatDuration, parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../config/pool-definition.js';
 import { isActive } from '../../../durability/jobs/progress.js';
@@ -27,6 +28,12 @@ import { printMetadata } from './check.js';
 const NEXT_DAEMON_LIMIT_MS = 600_000;
 const NEXT_DAEMON_POLL_MS = 250;
 
+function collectSeconds(text: string): number {
+  const seconds = Math.floor((parseDuration(text) ?? 0) / 1000);
+  if (seconds < 1) throw new InvalidArgumentError('Give a time of at least a second, such as 12h or 7d.');
+  return seconds;
+}
+
 export const scrub = remoteCommand('scrub', 'read and verify everything on the disks, and repair any damage', {
   span: 'each',
   takes: {
@@ -34,6 +41,11 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
     '--watch': 'show progress until the scrub ends',
     ...RATE,
     ...PRIORITY,
+    '--within <TIME>': {
+      about: 'speed up as needed to end within this time (default: the setting scrub-interval, or 30d)',
+      collect: collectSeconds,
+      conflicts: ['pause', 'resume', 'cancel', 'status'],
+    },
     '--pause': 'pause the scrub',
     '--resume': 'resume a paused scrub',
     '--cancel': 'cancel the scrub; the next one starts from the beginning',
@@ -62,14 +74,14 @@ lists the files and fails until they are restored or deleted.
 
 ${paceHelp(1)}
 
-A scheduled scrub speeds up as needed to end within "scrub-interval". Heal,
-drain and rebalance go before a scrub. After an unmount or a crash, it continues
-at the next mount.
+It speeds up as needed to end in time, unless its priority is low. Heal, drain
+and rebalance go before a scrub. After an unmount or a crash, it continues at
+the next mount.
 
 On a mounted pool, the command starts the scrub and returns, unless --watch is
 given. If the pool is not mounted, the command opens it and waits until the
 scrub ends. If a scrub is already running, the command starts no second one, and
---rate and --priority change its pace.
+--rate, --priority and --within change its pace.
 
 Examples:
   ostraka scrub photos                   start a scrub, or show its progress
@@ -78,7 +90,8 @@ Examples:
   ostraka scrub photos --priority high   do not give way to users
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
-}).action(async ({ context, output, pool, remote, open }, { ifLeader, ...given }) => {
+}).action(async ({ context, output, pool, remote, open }, { ifLeader, within, ...given }) => {
+  const options = within === undefined ? {} : { options: { within } };
   let watching = false;
   const attempt = (controls: Controls): Promise<void> =>
     open(async (client, opened) => {
@@ -89,7 +102,7 @@ Examples:
       }
       const waits = watching || waitsFor(controls, opened);
       const onAccepted = (): boolean => (watching = waits);
-      await controlJob(output, client, 'scrub', { ...controls, waits, follows: controls.watch, onAccepted }, async (answer) => {
+      await controlJob(output, client, 'scrub', { ...controls, ...options, waits, follows: controls.watch, onAccepted }, async (answer) => {
         printScrub(output, answer, !(await hidesNames(context, pool)));
         output.line();
         if (waits) await printSurvival(context, client);

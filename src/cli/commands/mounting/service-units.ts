@@ -44,6 +44,8 @@ export interface UnitOptions {
   readonly environment: Readonly<Record<string, string>>;
   /** When to scrub, as a calendar event of systemd.time(7). */
   readonly scrubCalendar: string;
+  /** The least time between two runs of the timer, within which a scrub must end. */
+  readonly scrubDays?: number | undefined;
   /** The units are for a user's service manager, where mounting goes through fusermount3. */
   readonly user: boolean;
   /** Present if the pool is encrypted, or may be. */
@@ -299,6 +301,7 @@ export function hostUnit(cluster: string, options: UnitOptions): string {
 function scrubText(options: UnitOptions): string {
   const { pool, command, user } = options;
   const { service, timer } = unitNames(pool);
+  const flags = ['--watch', ...(options.scrubDays === undefined ? [] : ['--within', `${options.scrubDays}d`])];
   return lines(
     head(options, 'The scrub'),
     `# ${timer} starts it.`,
@@ -313,10 +316,10 @@ function scrubText(options: UnitOptions): string {
     environmentLines(options),
     credentialLines(options),
     options.partitions === undefined
-      ? `ExecStart=${commandLine([...command, 'scrub', pool, '--watch', ...keyArguments(options)])}`
+      ? `ExecStart=${commandLine([...command, 'scrub', pool, ...flags, ...keyArguments(options)])}`
       : [
           '# Each node scrubs the partitions that it leads. Damage in one does not keep the others from being scrubbed, and raises an alert.',
-          ...options.partitions.map((each) => `ExecStart=-${commandLine([...command, 'scrub', each, '--watch', '--if-leader'])}`),
+          ...options.partitions.map((each) => `ExecStart=-${commandLine([...command, 'scrub', each, ...flags, '--if-leader'])}`),
         ],
     `# Stopping this unit does not stop the scrub of a mounted pool. Use "ostraka scrub ${pool} --pause" for that.`,
     'TimeoutStartSec=infinity',

@@ -5,7 +5,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { crashOnBug, OperatingError, orElse, ignoreFailure, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { printable, shellWord } from '../../../base/printable.js';
-import { checkCalendar } from '../../../base/values/calendar.js';
+import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
 import { partitionName } from '../../../cluster/api/partition-name.js';
 import { connectionVariables, secretVariables } from '../../../config/connection-variables.js';
 import { ownUid, type Folders } from '../../../config/folders.js';
@@ -144,7 +144,7 @@ export async function unitOptions(
   { options: optionLists, scrub: scrubCalendar, credential }: { options: string[]; scrub: string; credential?: string },
 ): Promise<UnitOptions> {
   const { folders } = context;
-  if (!isNoScrub(scrubCalendar)) await checkScrubCalendar(scrubCalendar);
+  const scrubDays = isNoScrub(scrubCalendar) ? undefined : await checkScrubCalendar(scrubCalendar);
   const physical = await pathResolver();
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
@@ -178,6 +178,7 @@ export async function unitOptions(
     ),
     partitions: await partitionPools(folders, definition, mountpoint),
     scrubCalendar: scrubCalendar.trim(),
+    scrubDays,
     user: ownUid() !== 0,
     key,
   };
@@ -295,12 +296,18 @@ async function isTimeZone(word: string): Promise<boolean> {
   return rule.match(/[A-Z]{3,}/g)?.includes(word.toUpperCase()) === true;
 }
 
-/** @throws OperatingError EINVAL if a timer with this calendar event would never start a scrub */
-export async function checkScrubCalendar(text: string): Promise<void> {
-  const [, event = text, zone] = /^(.+) ([A-Za-z][\w+/-]*) *$/.exec(text) ?? [];
-  const verdict = checkCalendar(zone !== undefined && (await isTimeZone(zone)) ? event : text, systemClock.now().seconds * 1000);
+/**
+ * Returns the least number of days between the scrubs of a timer with this calendar event, if it recurs.
+ * @throws OperatingError EINVAL if the timer would never start a scrub
+ */
+export async function checkScrubCalendar(text: string): Promise<number | undefined> {
+  const [, beforeZone = text, zone] = /^(.+) ([A-Za-z][\w+/-]*) *$/.exec(text) ?? [];
+  const event = zone !== undefined && (await isTimeZone(zone)) ? beforeZone : text;
+  const nowMs = systemClock.now().seconds * 1000;
+  const verdict = checkCalendar(event, nowMs);
   if (verdict !== 'valid')
     throw new OperatingError('EINVAL', `"${text}" ${verdict === 'never' ? 'matches no future day' : 'is not a calendar event'}`, {
       hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
     });
+  return shortestGapDays(event, nowMs);
 }

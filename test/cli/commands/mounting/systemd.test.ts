@@ -132,7 +132,10 @@ t.test('names and lines', async (t) => {
 });
 
 t.test('the scrub calendar', async (t) => {
-  await t.resolves(checkScrubCalendar('Sun *-*-1..7 03:00 UTC'));
+  const gaps = { 'Sun *-*-1..7 03:00 UTC': 28, hourly: 1, weekly: 7, 'Mon,Thu': 3, monthly: 28, quarterly: 90, annually: 365 };
+  for (const [event, days] of Object.entries(gaps)) t.equal(await checkScrubCalendar(event), days, event);
+  const [, scrub = ''] = unitsOf({ ...options, scrubDays: 7 }).map(({ text }) => text);
+  t.match(values(scrub, 'ExecStart')[0], / scrub photos --watch --within 7d$/, 'the scrub must end before the next');
   if (await exists('/usr/share/zoneinfo/Europe/Berlin')) await t.resolves(checkScrubCalendar('weekly Europe/Berlin'));
   await t.rejects(checkScrubCalendar('weekly Europe/Berlim'), { code: 'EINVAL' });
   await t.rejects(checkScrubCalendar('*-02-30'), { code: 'EINVAL', message: /no future day/ });
