@@ -61,7 +61,7 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Why the pool is not healthy, the worst problem first. */
       problems: ReadonlyArray<{
-        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
+        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
@@ -111,6 +111,15 @@ export interface Operations {
         reason: string | null;
         /** The operator took it offline with `disk offline`. */
         taken_offline?: boolean;
+        /** Present for a data disk of an open pool that has gone out of use unplanned. */
+        rebuild?: {
+          /** off: the setting `rebuild-after` is off. waiting: that time has not passed. blocked: it has, but some shards cannot be rebuilt. rebuilt: a count has found no shard on the disk. */
+          state: "off" | "waiting" | "rebuilding" | "blocked" | "rebuilt";
+          /** While it waits: when it begins, in seconds since 1970. */
+          due_at: number | null;
+          /** Why the shards cannot be rebuilt, if that is known. */
+          reason: string | null;
+        };
         /** Whether the disk is a voter. */
         voter: boolean;
         /** The size of the disk's file system. The used and free bytes also refer to the whole file system. */
@@ -129,6 +138,7 @@ export interface Operations {
         level: number | null;
         /** Seconds since 1970. */
         counted_at: number | null;
+        /** The I/O errors since the disk joined, or since `disk clear`. It is 0 while the pool is closed. */
         errors: number;
         /** Null unless the disk lies on one known device. */
         hardware?: {
@@ -161,7 +171,23 @@ export interface Operations {
       }>;
       usable_bytes: number;
       used_bytes: number;
+      /** The space for more data. It includes the reclaimable space, because a write waits for that. */
       free_bytes: number;
+      /** Divides the usable space. Null while the pool is closed. */
+      space?: {
+        /** The space that present files and objects take. Shared data counts once. */
+        live_bytes: number;
+        /** The space that only snapshots and older versions take. */
+        history_bytes: number;
+        /** The space of deleted and overwritten data that is freed when it is needed, or by `compact`. */
+        reclaimable_bytes: number;
+        /** The space that is free now. The pool's `free_bytes` also includes the reclaimable space. */
+        free_bytes: number;
+        /** The rest: the index, its backups, offline disks, other partitions and programs, and data that is about to be freed. */
+        other_bytes: number;
+        /** True while recent changes are not measured yet. More space may then be reclaimable than is shown. */
+        measuring: boolean;
+      } | null;
       /** Null while the pool is closed. */
       compression?: {
         /** The pool's setting. A storage class may have another. */
@@ -215,6 +241,8 @@ export interface Operations {
         /** In bytes, or in items if the job counts no bytes. */
         rate_per_second: number;
         seconds_left: number | null;
+        /** Present if the current run was given a priority. */
+        priority?: "low" | "normal" | "high";
         started_at: number | null;
         finished_at: number | null;
         message: string | null;
@@ -638,6 +666,7 @@ export interface Operations {
         dedup?: boolean;
         scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
+        rebuildAfterMs?: 0 | number;
       };
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
       partitions?: "all" | "one";
@@ -656,6 +685,7 @@ export interface Operations {
         dedup?: boolean;
         scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
+        rebuildAfterMs?: 0 | number;
       };
       /** The settings that take effect at the next mount. */
       pending: ReadonlyArray<string>;
@@ -673,6 +703,7 @@ export interface Operations {
         dedup?: boolean;
         scrubIntervalMs?: 0 | number;
         uploadExpiryDays?: number;
+        rebuildAfterMs?: 0 | number;
       };
       warnings?: ReadonlyArray<string>;
     };
@@ -1257,7 +1288,7 @@ export interface Operations {
         error: string | null;
         /** The worst few. The status of the partition has all. */
         problems: ReadonlyArray<{
-          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
+          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;
@@ -1546,6 +1577,8 @@ export interface Operations {
       disk: string;
       /** The default is true. */
       on?: boolean;
+      /** How far the drain gives way to users. */
+      priority?: "low" | "normal" | "high";
     };
     answer: {
       disk: {
@@ -1610,6 +1643,24 @@ export interface Operations {
       /** For a removal: the disk has left the pool. Otherwise it leaves once no blob has a shard on it. */
       gone: boolean;
       warnings: ReadonlyArray<string>;
+    };
+  };
+  /** Reset the error count of a disk, or of all disks. */
+  'disk-clear': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk?: string;
+    };
+    answer: {
+      disks: ReadonlyArray<{
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+        cleared_errors: number;
+      }>;
     };
   };
   /** Move the voters to a group of disks. */
@@ -1701,10 +1752,10 @@ export interface Operations {
   /** Control or report a long job. */
   'job': {
     request: {
-      /** One of scrub, heal, drain, rebalance, convert, dedup, check, snapshot (an index backup) and export. */
+      /** One of scrub, heal, drain, rebalance, convert, dedup, compact, check, snapshot (an index backup) and export. */
       kind: string;
       action: "start" | "pause" | "resume" | "cancel" | "status";
-      /** `rate` in bytes per second; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`. */
+      /** `rate` in bytes per second and `priority` (low, normal or high), which a start also changes in a running job; for a scrub `within`, the seconds in which it must end; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`. */
       options?: {
         [name: string]: unknown;
       };
@@ -1713,6 +1764,8 @@ export interface Operations {
       job: {
         kind: string;
         state: "idle" | "waiting" | "running" | "paused" | "done" | "failed" | "cancelled";
+        /** Present if the current run was given a priority. */
+        priority?: "low" | "normal" | "high";
         doneBytes: number;
         doneItems: number;
         message: string | null;

@@ -199,7 +199,7 @@ class PoolOpener {
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
     const deadDisks = await DeadDisks.open({ ...common, namespace, outages, contents, jobs });
     const diskErrors = await DiskErrors.open(common);
-    const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups };
+    const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups, deadDisks };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
     const check = new CheckJob({ ...common, namespace, metadata, backUp, quiet: readOnly });
     for (const kind of [check.kind, ...backups.kinds]) jobs.register(kind);

@@ -117,6 +117,20 @@ for (const encoded of [false, true])
     t.same(await scene.rebuildOf(1), { state: 'blocked', reason: 'code 2+1 needs 3 disks, and 2 would be left' }, 'new data lacks a shard');
   });
 
+await t.test('a scrub misses an absent disk only until that is rebuilt', async (t) => {
+  const scene = await Scene.create();
+  const scrub = async (): Promise<unknown> => {
+    await scene.within(scene.pool.jobs.start('scrub'));
+    await scene.world.time.run(() => !scene.pool.jobs.isActive('scrub'), 5 * MINUTE_MS);
+    return scene.pool.jobs.status('scrub');
+  };
+  scene.pull(2);
+  await scene.pass(0.2);
+  t.match(await scrub(), { state: 'failed', message: /disk 2/ });
+  await scene.pass(2);
+  t.match(await scrub(), { state: 'done' });
+});
+
 await t.test('a disk that returns is emptied of its old shards, and used again', async (t) => {
   const scene = await Scene.create();
   scene.pull(2);

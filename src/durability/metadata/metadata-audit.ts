@@ -15,6 +15,7 @@ import type { Pause } from '../../quorum/api/state-machine.js';
 import { JobEnded } from '../jobs/job.js';
 import { Pace, type PacedJob } from '../jobs/pace.js';
 import { PACE_SHARE } from '../limits.js';
+import type { DeadShards } from '../repair/dead-shards.js';
 import { auditBackups, type BackupWriter, type NumberedDisk } from './index-backups.js';
 import { describeItem, reportOf, type MetadataItem } from './report.js';
 
@@ -33,6 +34,7 @@ export interface MetadataAuditOptions extends Pick<ServiceParts, 'usage' | 'cloc
   /** Otherwise this inspects the disk's share of the key for secrets, which is reported with the superblock. */
   readonly shares?: { inspect(disk: Disk): Promise<Inspection> } | undefined;
   readonly backups: BackupWriter;
+  readonly deadDisks?: Pick<DeadShards, 'emptied'>;
 }
 
 export interface AuditRequest {
@@ -60,9 +62,10 @@ export class MetadataAudit {
       together([await (keySlots?.inspect(disk) ?? inspectSuperblock(disk)), await shares?.inspect(disk)]);
     const items: MetadataItem[] = [];
     const disks: NumberedDisk[] = [];
+    const emptied = (await this.#options.deadDisks?.emptied()) ?? [];
     for (const { member, disk, reason } of diskSet.members()) {
       const { number } = member;
-      if (member.state === 'failed') continue;
+      if (member.state === 'failed' || emptied.includes(number)) continue;
       await pause(0);
       if (disk === undefined) {
         items.push({ part: 'superblock', disk: number, state: 'unverified', message: `the disk is offline: ${reason?.message ?? ''}` });

@@ -19,6 +19,7 @@ import { plural } from '../../base/plural.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace, type Usage } from '../jobs/pace.js';
+import type { DeadShards } from './dead-shards.js';
 import { HEAL_ROUNDS_MAX, HEAL_SHARE } from '../limits.js';
 import { countInconsistent, inconsistentText } from '../survey/parity.js';
 import { Rebuilder, type RebuilderOptions } from './rebuild.js';
@@ -34,12 +35,6 @@ import {
   type Disks,
   type EndangeredRow,
 } from '../survey/survey.js';
-
-/** The shards that lie on dead disks, and may be rebuilt now. */
-export interface DeadShards {
-  readonly hasShards: boolean;
-  shardsOf(location: Location): readonly number[];
-}
 
 export interface HealOptions extends RebuilderOptions {
   readonly deadDisks?: DeadShards | undefined;

@@ -41,11 +41,13 @@ import {
   type ParityCursor,
   type ParityScrubOptions,
 } from './parity-scrub.js';
+import type { DeadShards } from '../repair/dead-shards.js';
 import { SeenBlobs } from './seen-blobs.js';
 import { damagedRowsText, endangeredRows, measureDisks, stillNamed, surveyBlobs } from '../survey/survey.js';
 
 export interface ScrubOptions extends ParityScrubOptions {
   readonly disks: Pick<DiskSet, 'members' | 'disk' | 'countError'>;
+  readonly deadDisks?: Pick<DeadShards, 'emptied'> | undefined;
   /** Whether a heal is running or about to start. */
   readonly isRepairing: () => boolean;
   /** Called when scrub has found records that no row names. */
@@ -143,8 +145,9 @@ export class Scrub implements JobKind {
     context.progress.message = null;
     const counts = { ...cursor.counts, ...parity.counts, badRecords: cursor.counts.badRecords + parity.counts.wrongShards };
     const { shards: disputed, ...inconsistencies } = await findInconsistencies(this.#options);
+    const emptied = (await this.#options.deadDisks?.emptied()) ?? [];
     const skippedDisks = Object.entries(cursor.disks).flatMap(([disk, at]) =>
-      at.phase === 'skipped' ? [{ disk: Number(disk), reason: at.reason }] : [],
+      at.phase === 'skipped' && !emptied.includes(Number(disk)) ? [{ disk: Number(disk), reason: at.reason }] : [],
     );
     const result = { ...counts, ...inconsistencies, repairedRecords: await this.#repaired(counts, disputed), damagedRows, skippedDisks };
     const left = counts.badRecords + counts.missingRecords - result.repairedRecords;

@@ -16,7 +16,8 @@ import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import type { ServiceParts } from '../../durability/jobs/parts.js';
-import type { DeadShards, HealResult } from '../../durability/repair/heal.js';
+import type { DeadShards } from '../../durability/repair/dead-shards.js';
+import type { HealResult } from '../../durability/repair/heal.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { OUTAGE_POLL_MS, REBUILD_PLAN_MS } from '../limits.js';
 import { OutageTimes } from '../members/outage-times.js';
@@ -100,10 +101,15 @@ export class DeadDisks implements DeadShards {
     return rebuildObstacles(this.#scene, disk).length === 0;
   }
 
-  /** The disks that have counted as dead, and cannot be read. */
   get absent(): DiskNumber[] {
     const offline = this.#options.diskSet.members().filter(({ disk }) => disk === undefined);
     return offline.map(({ member }) => member.number).filter((number) => this.#times.wasDead(number));
+  }
+
+  async emptied(): Promise<DiskNumber[]> {
+    if (this.absent.length === 0) return [];
+    const counted = await this.#options.contents.current({ waits: true });
+    return counted === undefined ? [] : this.absent.filter((disk) => !mayHoldShards(counted, disk));
   }
 
   get hasShards(): boolean {

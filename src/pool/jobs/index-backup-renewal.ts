@@ -6,6 +6,7 @@
  * disk is missing or leaving, and when their space is needed.
  */
 import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { DeadShards } from '../../durability/repair/dead-shards.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Task } from '../../base/tasks/task.js';
@@ -30,6 +31,7 @@ export interface RenewalOptions extends Pick<ServiceParts, 'diskSet' | 'storage'
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
   readonly index: Pick<IndexStore, 'get'>;
+  readonly deadDisks?: Pick<DeadShards, 'absent' | 'hasShards'> | undefined;
   readonly onReleased: () => void;
 }
 
@@ -120,9 +122,11 @@ export class IndexBackupRenewal {
 
   /** Heal and drain should not spend their time on kept blobs. */
   #isUrgent(): boolean {
-    const { namespace, diskSet } = this.#options;
+    const { namespace, diskSet, deadDisks } = this.#options;
     if (namespace.kept.bytes > namespace.space.freeBytesOf() * KEPT_FREE_SHARE) return true;
-    return diskSet.members().some(({ member, disk }) => member.role === 'data' && (member.state !== 'active' || disk === undefined));
+    const settled = deadDisks?.hasShards === false ? deadDisks.absent : [];
+    const disks = diskSet.members().filter(({ member }) => member.role === 'data' && !settled.includes(member.number));
+    return disks.some(({ member, disk }) => member.state !== 'active' || disk === undefined);
   }
 
   /** @param renews false if another backup has been completed since the last release */
