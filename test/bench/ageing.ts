@@ -53,7 +53,7 @@ async function measure({ workload, fill, diskBytes, phaseBytes }: Run): Promise<
     const s3 = await S3Pool.create({ teardown: (action) => teardowns.push(action) }, { disks: DISKS, loopBytes: diskBytes });
     const { pool } = s3;
     const drive = await mountedDrive(s3);
-    const capacityBytes = (await s3.status()).usable_bytes;
+    const capacityBytes = (await s3.status()).free_bytes;
     const options = { seed: 1, capacityBytes, fill, shares: { [workload]: 1 }, takesSnapshots: false, stepBytes: 4 * MiB };
     const history = new AgeingHistory(drive, options);
     const write = async (): Promise<number> => {

@@ -97,10 +97,11 @@ export class Space {
   async capacity(storageClass = 0): Promise<SpaceFigures> {
     await (this.#asking ?? this.refresh());
     const capacity = this.#capacityOf(storageClass);
-    if (this.#indexSpace.exhausted) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
     const { group } = this.#classes.get(storageClass);
     // Only a part of another group's blobs may lie on these disks, and an undecided recovery frees no older blob (I14).
     const totals = await this.#sumOf((other) => group === '' || other.group === group);
+    // On small disks, a batch of the repacker takes the index's room until its old blobs are released.
+    if (this.#indexSpace.exhausted && totals.keptDiskBytes === 0) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
     const isReclaimable = capacity.refusal === undefined && !(await isUndecided(this.#index));
     const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
     const reclaimableBytes = isReclaimable ? this.userBytesOf(diskBytes, storageClass) : 0;
@@ -221,13 +222,20 @@ export class Space {
   async #measureGain(reclaimer: Reclaimer): Promise<boolean> {
     const freed = await reclaimer();
     if (!freed && reclaimer !== this.reclaimer) return false;
-    const caughtUp = await this.#indexSpace.awaitBacklog();
+    const hasGrown = await this.#measureAgain();
+    // The freed space may have given the index its room back, which is quicker than a wait for the replicas.
+    if (!(await this.#indexSpace.awaitBacklog())) return freed || hasGrown;
+    return (await this.#measureAgain()) || freed || hasGrown || !this.#indexSpace.exhausted;
+  }
+
+  /** Resolves with true if a class has more room than by the last measurement. */
+  async #measureAgain(): Promise<boolean> {
     // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
     // space.
     while (this.#asking !== undefined) await this.#asking;
     const before = [...this.#capacities.keys()].map((number) => ({ number, bytes: this.#knownFreeBytes(number) }));
     await this.refresh(true);
-    return freed || before.some(({ number, bytes }) => this.#knownFreeBytes(number) > bytes) || (caughtUp && !this.#indexSpace.exhausted);
+    return before.some(({ number, bytes }) => this.#knownFreeBytes(number) > bytes);
   }
 
   async #ask(uncached: boolean): Promise<void> {

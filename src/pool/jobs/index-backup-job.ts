@@ -164,7 +164,13 @@ export class BackupJobs {
    * @throws OperatingError if no disk could store it
    */
   async take(context?: JobContext): Promise<BackupResult> {
-    const result = await withSecondView(() => this.#write(new Counted(context, this.#options.clock), false));
+    const write = (urgent: boolean): Promise<BackupResult> =>
+      withSecondView(() => this.#write(new Counted(context, this.#options.clock), urgent));
+    let result = await write(false).catch((thrown: unknown) => {
+      if (this.#refusal?.code !== 'ENOSPC') throw thrown;
+    });
+    // A full pool keeps room for one more backup (index-backup-room.ts).
+    if (result === undefined || (this.#refusal?.code === 'ENOSPC' && result.disks.length < this.#copiesWanted())) result = await write(true);
     await this.#expire(this.#options.settings().snapshotKeep, result.name);
     return result;
   }
@@ -205,7 +211,8 @@ export class BackupJobs {
     this.#refusal = undefined;
     try {
       const about = aboutView(view, diskSet, clock);
-      const name = backupName(clock.now().seconds, view.position);
+      const { seconds } = clock.now();
+      const name = backupName(seconds, view.position);
       // A backup must not contain changes that a power cut could undo.
       await index.durable(view.position);
       const disks = await this.#writer.write({
@@ -222,6 +229,7 @@ export class BackupJobs {
       if (disks.length <= diskSet.membership.m)
         log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
       if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);
+      if (disks[0] !== undefined) this.#listed = { disk: disks[0], seconds };
       log('info', 'wrote an index backup', { name, rows: counted.rows, bytes: counted.bytes });
       return { name, position: view.position, rows: counted.rows, bytes: counted.bytes, disks: disks.map(({ directory }) => directory) };
     } catch (error) {
