@@ -80,7 +80,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
   const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
   const meter = new Meter({ ...common, stopped, previousEpoch: options.previousEpoch });
-  const rewriting = { ...common, activeInodes, pins, kept, meter, newWriteBackId: () => writeBack.newWriteBackId() };
+  const rewriting = { ...common, activeInodes, pins, kept, meter, windows, newWriteBackId: () => writeBack.newWriteBackId() };
   const { packer, repacker } = packersOf({ ...rewriting, stopped });
   const committer = new Committer({
     ...common,
@@ -120,7 +120,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, windows, checkWritable }),
     paths: new PoolPaths({ ...objects.contentOptions, changes, directories, renames, files, lockedFiles, snapshots, checkWritable }),
     classes,
-    dedup: new PoolDedup({ ...rewriting, windows }),
+    dedup: new PoolDedup(rewriting),
     loans,
     rangeParts: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),

@@ -7,7 +7,8 @@
  */
 import { Buffer } from 'node:buffer';
 import type { CoreParts } from '../inodes/core-parts.js';
-import { must } from '../../base/assert.js';
+import { assert, must } from '../../base/assert.js';
+import type { BufferPool } from '../../base/data/buffers.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { OperatingError } from '../../base/errors.js';
@@ -26,6 +27,8 @@ export interface RewriterOptions extends Pick<
   'metadataStore' | 'storage' | 'writer' | 'kept' | 'activeInodes' | 'pins' | 'clock' | 'epoch' | 'newWriteBackId'
 > {
   readonly meter: Meter;
+  /** Buffers of the size of a blob. */
+  readonly windows: BufferPool;
 }
 
 export class LackingShards extends OperatingError {
@@ -92,12 +95,18 @@ export class BlobRewriter {
    * @throws OperatingError if the blob cannot be stored with all of its shards; nothing has changed then
    */
   async rewrite(sources: readonly Source[], storageClass: number, options: RewriteOptions = {}): Promise<Rewritten> {
-    const { parts, placed, ...read } = await this.#readAll(sources);
-    if (read.blobBytes === 0) return { ...read, extentBytes: 0 };
-    const moveAll = ({ blob }: Location): Promise<number> =>
-      this.move(placed.map(({ user, blobOffset }) => ({ user, extents: [{ ...user.extent, blob, blobOffset }] })));
-    const extentBytes = await this.withNewBlob(parts, storageClass, moveAll, options);
-    return { ...read, extentBytes };
+    const { windows } = this.options;
+    const content = windows.take();
+    try {
+      const { placed, ...read } = await this.#readAll(sources, content);
+      if (read.blobBytes === 0) return { ...read, extentBytes: 0 };
+      const moveAll = ({ blob }: Location): Promise<number> =>
+        this.move(placed.map(({ user, blobOffset }) => ({ user, extents: [{ ...user.extent, blob, blobOffset }] })));
+      const extentBytes = await this.withNewBlob([content.subarray(0, read.blobBytes)], storageClass, moveAll, options);
+      return { ...read, extentBytes };
+    } finally {
+      windows.give(content);
+    }
   }
 
   /** Stores a blob, and holds a reference to it while `work` runs. It fails as `rewrite` does. */
@@ -139,18 +148,17 @@ export class BlobRewriter {
     return bytes;
   }
 
-  async #readAll(sources: readonly Source[]): Promise<{ parts: Buffer[]; placed: Placed[] } & Omit<Rewritten, 'extentBytes'>> {
-    const parts: Buffer[] = [];
+  async #readAll(sources: readonly Source[], content: Buffer): Promise<{ placed: Placed[] } & Omit<Rewritten, 'extentBytes'>> {
     const placed: Placed[] = [];
     let blobBytes = 0;
     let unreadable: string | undefined;
     const unreadableBlobs: BlobId[] = [];
     for (const source of sources) {
-      const data = await this.#read(source).catch((error: unknown) => {
+      const isRead = await this.#read(source, content.subarray(blobBytes)).catch((error: unknown) => {
         if (!(error instanceof OperatingError)) throw error;
         unreadable = `blob ${source.blob} cannot be read: ${error.message}`;
       });
-      if (data === undefined) {
+      if (isRead !== true) {
         unreadableBlobs.push(source.blob);
         continue;
       }
@@ -160,24 +168,29 @@ export class BlobRewriter {
           placed.push({ user, blobOffset: blobBytes + user.extent.blobOffset - start });
         blobBytes += end - start;
       }
-      parts.push(data);
     }
-    return { parts, placed, blobBytes, unreadable, unreadableBlobs };
+    return { placed, blobBytes, unreadable, unreadableBlobs };
   }
 
-  /** Returns the spans joined together, or undefined if the blob is gone. One read is cheaper than many, even with the gaps. */
-  async #read({ blob, spans }: Source): Promise<Buffer | undefined> {
-    const { metadataStore, storage, pins } = this.options;
-    const [first, last] = [must(spans[0], 'a source has extents'), must(spans.at(-1), 'a source has extents')];
+  /** Joins the spans at the start of `out`. Returns false if the blob is gone. One read is cheaper than many, even with the gaps. */
+  async #read({ blob, spans, bytes }: Source, out: Buffer): Promise<boolean> {
+    const { metadataStore, storage, pins, windows } = this.options;
+    assert(bytes <= out.length, 'the sources must fit in a blob');
+    const { start: from } = must(spans[0], 'a source has extents');
+    const { end: to } = must(spans.at(-1), 'a source has extents');
+    const window = windows.take();
     pins.pin(blob);
     try {
       const location = await locationOf(metadataStore, blob);
-      if (location === undefined) return undefined;
-      const data = Buffer.allocUnsafeSlow(last.end - first.start);
-      await metadataStore.locations.read(storage, location, first.start, data);
-      return first === last ? data : Buffer.concat(spans.map(({ start, end }) => data.subarray(start - first.start, end - first.start)));
+      if (location === undefined) return false;
+      const data = to - from <= window.length ? window.subarray(0, to - from) : Buffer.allocUnsafeSlow(to - from);
+      await metadataStore.locations.read(storage, location, from, data);
+      let at = 0;
+      for (const { start, end } of spans) at += data.copy(out, at, start - from, end - from);
+      return true;
     } finally {
       pins.unpin(blob);
+      windows.give(window);
     }
   }
 
