@@ -86,7 +86,11 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     ...common,
     memory,
     writeBack,
-    onPackable: (bytes, file) => packer.note(bytes, file),
+    onPackable: (bytes, file) => {
+      // The packer will need the room, and must not take it from the repacker.
+      space.stored(bytes);
+      packer.note(bytes, file);
+    },
     onInline: (ino, offsets) => packer.noteExtents(ino, offsets),
     onSettled: (active) => activeInodes.settleLater(active),
   });

@@ -1,6 +1,6 @@
 /**
- * Measures what it costs to keep a pool full. Each workload of the ageing test runs alone on a 4+2 pool, until it has written the pool's
- * capacity once to age it and once to be measured. The image also runs in a pool with plenty of room, and is read before and after.
+ * Measures what it costs to keep a pool full. Each workload of the ageing test runs alone on a 4+2 pool, first to age it and then to be
+ * measured. The image also runs in a pool with plenty of room, and is read before and after.
  */
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -15,7 +15,7 @@ import { S3Pool } from '../support/s3-pool.js';
 import { markdownTable } from './reports/markdown.js';
 
 const { values } = parseArgs({
-  options: { 'disk-mib': { type: 'string', default: '256' }, only: { type: 'string' }, fills: { type: 'string', default: '50,90' } },
+  options: { 'disk-mib': { type: 'string', default: '512' }, only: { type: 'string' }, fills: { type: 'string', default: '50,90' } },
 });
 const DISKS = 6;
 const SECTOR_BYTES = 512;
@@ -23,13 +23,16 @@ const SECTOR_BYTES = 512;
 const WRITTEN_SECTORS = 6;
 /** The pool in which an image has plenty of room is this many times as large. */
 const ROOMY = 10;
+/** The share of the capacity that is written to age the pool. It is twice the free space if that is more. */
+const AGEING_SHARE = 0.5;
+const MEASURED_SHARE = 0.25;
 
 interface Run {
   readonly workload: WorkloadName;
   readonly fill: number;
   readonly diskBytes: number;
-  /** The data that is written in each of the two phases. By default it is the capacity. */
-  readonly phaseBytes?: number;
+  /** The pool is this many times as large as that of the other runs, and gets as much data as they do. */
+  readonly scale?: number;
 }
 
 async function diskWrittenBytes({ loops }: TestPool): Promise<number> {
@@ -47,31 +50,33 @@ async function readRate(pool: TestPool): Promise<number> {
   return bytes / MiB / ((performance.now() - startMs) / 1000);
 }
 
-async function measure({ workload, fill, diskBytes, phaseBytes }: Run): Promise<{ row: string[]; capacityBytes: number }> {
+async function measure({ workload, fill, diskBytes, scale = 1 }: Run): Promise<string[]> {
   const teardowns: (() => Promise<void> | void)[] = [];
   try {
-    const s3 = await S3Pool.create({ teardown: (action) => teardowns.push(action) }, { disks: DISKS, loopBytes: diskBytes });
+    const s3 = await S3Pool.create({ teardown: (action) => teardowns.push(action) }, { disks: DISKS, loopBytes: scale * diskBytes });
     const { pool } = s3;
     const drive = await mountedDrive(s3);
     const capacityBytes = (await s3.status()).free_bytes;
-    const options = { seed: 1, capacityBytes, fill, shares: { [workload]: 1 }, takesSnapshots: false, stepBytes: 4 * MiB };
+    const options = { seed: 1, capacityBytes, fill: fill / scale, shares: { [workload]: 1 }, takesSnapshots: false, stepBytes: 4 * MiB };
     const history = new AgeingHistory(drive, options);
-    const write = async (): Promise<number> => {
+    const write = async (share: number): Promise<number> => {
       const fromBytes = history.model.writtenBytes;
-      while (history.model.writtenBytes < fromBytes + (phaseBytes ?? capacityBytes)) await history.step();
+      while (history.model.writtenBytes < fromBytes + (share * capacityBytes) / scale) await history.step();
       return history.model.writtenBytes - fromBytes;
     };
     await history.begin();
     const newRate = workload === 'image' ? await readRate(pool) : undefined;
-    await write();
+    await write(Math.max(AGEING_SHARE, 2 * (1 - fill)));
     const diskBytesBefore = await diskWrittenBytes(pool);
     const startMs = performance.now();
-    const bytes = await write();
+    const bytes = await write(MEASURED_SHARE);
     const rate = bytes / MiB / ((performance.now() - startMs) / 1000);
     const amplification = ((await diskWrittenBytes(pool)) - diskBytesBefore) / bytes;
     const reads = newRate === undefined ? ['', ''] : [newRate.toFixed(0), (await readRate(pool)).toFixed(0)];
     await history.verify();
-    return { row: [workload, `${(100 * history.fill).toFixed(0)} %`, amplification.toFixed(1), rate.toFixed(1), ...reads], capacityBytes };
+    const row = [workload, `${(100 * history.fill).toFixed(0)} %`, amplification.toFixed(1), rate.toFixed(1), ...reads];
+    process.stderr.write(`${row.join('  ')}\n`);
+    return row;
   } finally {
     for (const action of teardowns.reverse()) await action();
   }
@@ -80,14 +85,8 @@ async function measure({ workload, fill, diskBytes, phaseBytes }: Run): Promise<
 const diskBytes = Number(values['disk-mib']) * MiB;
 const rows: string[][] = [];
 for (const workload of (values.only?.split(',') ?? Object.keys(WORKLOADS)) as WorkloadName[]) {
-  let phaseBytes = 0;
-  for (const percent of values.fills.split(',')) {
-    const { row, capacityBytes } = await measure({ workload, fill: Number(percent) / 100, diskBytes });
-    process.stderr.write(`${row.join('  ')}\n`);
-    rows.push(row);
-    phaseBytes = capacityBytes;
-  }
-  if (workload === 'image') rows.push((await measure({ workload, fill: 0.9 / ROOMY, diskBytes: ROOMY * diskBytes, phaseBytes })).row);
+  if (workload === 'image') rows.push(await measure({ workload, fill: 0.9, diskBytes, scale: ROOMY }));
+  for (const percent of values.fills.split(',')) rows.push(await measure({ workload, fill: Number(percent) / 100, diskBytes }));
 }
 const header = ['workload', 'full', 'disk bytes for each byte', 'written, MiB/s', 'read when new, MiB/s', 'read when aged, MiB/s'];
 process.stdout.write(`${markdownTable(header, rows)}\n`);

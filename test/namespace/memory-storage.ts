@@ -54,6 +54,7 @@ export class MemoryStorage implements Storage {
   inFlightMax = 0;
   readonly #classes = new ClassLayouts(this);
   #inFlight = 0;
+  #backupBytes = (): number => 0;
   #counter = 0;
   #offset = 0;
   #held: (() => void)[] | undefined;
@@ -159,7 +160,7 @@ export class MemoryStorage implements Storage {
       this.failStores.count--;
       throw new OperatingError(this.failStores.code, 'told to fail');
     }
-    if (this.usedBytes + data.length > this.capacityBytes + (usesReserve ? this.reserveBytes : 0))
+    if (this.usedBytes + data.length > this.capacityBytes + (usesReserve ? this.reserveBytes : -this.#backupBytes()))
       throw new OperatingError('ENOSPC', 'full');
     const blob = makeBlobId(this.epoch, this.#counter++);
     const shards = Array.from({ length: k + m }, (_, shard) => (this.missing.includes(shard) ? nowhere : this.#place(shard)));
@@ -306,12 +307,12 @@ export class MemoryStorage implements Storage {
     this.#drop(blob, { disk, segment, offset });
   }
 
-  reserveForIndexBackup(): void {
-    // No index backup is stored here.
+  reserveForIndexBackup(bytes: () => number): void {
+    this.#backupBytes = bytes;
   }
 
   async capacity(): Promise<PoolCapacity> {
-    const usableFreeBytes = Math.max(0, this.capacityBytes - this.usedBytes);
+    const usableFreeBytes = Math.max(0, this.capacityBytes - this.usedBytes - this.#backupBytes());
     return {
       usableBytes: this.capacityBytes,
       usableFreeBytes,

@@ -17,7 +17,7 @@
  */
 import type { ServiceParts } from '../jobs/parts.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { asOperatingError, crashOnBug } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, isErrno } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
@@ -98,7 +98,7 @@ export class Compactor {
 
   /**
    * Runs one round over all online disks. An error ends the work on its disk only.
-   * @throws the first error, after all disks were tried
+   * @throws the first error other than ENOSPC, after all disks were tried
    */
   async compact(): Promise<CompactReport> {
     const report = { segments: 0, records: 0, bytes: 0 };
@@ -108,7 +108,8 @@ export class Compactor {
         await this.#compactDisk(disk, report);
       } catch (thrown) {
         crashOnBug(thrown);
-        failed ??= thrown;
+        // A full pool is reported as such, and the segments can wait until it has room.
+        if (!isErrno(thrown, 'ENOSPC')) failed ??= thrown;
       }
     }
     if (failed !== undefined) throw asOperatingError(failed);

@@ -71,8 +71,10 @@ export class BlobWriter {
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOSPC')) throw thrown;
         // The disks have refused the blob, whatever the last measurement says.
-        const bytes = Math.max(0, this.#space.blobRoomOf(storageClass)) + 1;
-        if (!(await this.#space.reclaim({ bytes, storageClass }))) throw thrown;
+        const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
+        const hasGained = await this.#space.reclaim({ bytes, storageClass });
+        // Another writer's work may have made the room.
+        if (!hasGained && this.#space.blobRoomOf(storageClass) < bytes) throw thrown;
       }
   }
 

@@ -88,7 +88,7 @@ export class Space {
     this.#clock = clock;
   }
 
-  /** Records the size of a stored blob. */
+  /** Records the size of a stored blob, or of data that waits in the index to be packed. */
   stored(bytes: number): void {
     this.#storedBytes += bytes;
   }

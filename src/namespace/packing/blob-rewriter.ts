@@ -17,10 +17,11 @@ import { parseExtentKey } from '../../index/schema/tables.js';
 import { putExtentRow } from '../content/extent-rows.js';
 import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
+import { REPACK_PASSES_MAX } from '../limits.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Meter } from '../usage/meter.js';
-import { locationOf, type BlobUser } from './blob-users.js';
+import { locationOf, usersOf, type BlobUser } from './blob-users.js';
 
 export interface RewriterOptions extends Pick<
   CoreParts,
@@ -63,10 +64,26 @@ export interface Moved {
   readonly extents: readonly BlobUser['extent'][];
 }
 
-/** An extent, and the offset of its data in the new blob. */
-interface Placed {
-  readonly user: BlobUser;
+/** A source that has been read, and the offset of its spans in the new blob. */
+interface Copy {
+  readonly source: Source;
   readonly blobOffset: number;
+}
+
+/** Returns what takes the place of those users whose data lies in a copy. They must be in the order of their offsets in the old blob. */
+function movesInto(blob: BlobId, { source, blobOffset: first }: Copy, users: readonly BlobUser[]): Moved[] {
+  const moves: Moved[] = [];
+  let spanOffset = first;
+  let next = 0;
+  for (const { start, end } of source.spans) {
+    for (let user = users[next]; user !== undefined && user.extent.blobOffset < end; user = users[++next]) {
+      const { blobOffset, bytes } = user.extent;
+      const isCopied = blobOffset >= start && blobOffset + bytes <= end;
+      if (isCopied) moves.push({ user, extents: [{ ...user.extent, blob, blobOffset: spanOffset + blobOffset - start }] });
+    }
+    spanOffset += end - start;
+  }
+  return moves;
 }
 
 export interface Rewritten {
@@ -85,6 +102,8 @@ export interface RewriteOptions {
   readonly usesReserve?: boolean;
   /** Accepts a new blob that lacks the shards of offline disks. */
   readonly mayLack?: boolean;
+  /** The sources have all users of their blobs, and the extents that replace those meanwhile are to move too. */
+  readonly emptiesSources?: boolean;
 }
 
 export class BlobRewriter {
@@ -98,14 +117,31 @@ export class BlobRewriter {
     const { windows } = this.options;
     const content = windows.take();
     try {
-      const { placed, ...read } = await this.#readAll(sources, content);
+      const { copies, ...read } = await this.#readAll(sources, content);
       if (read.blobBytes === 0) return { ...read, extentBytes: 0 };
-      const moveAll = ({ blob }: Location): Promise<number> =>
-        this.move(placed.map(({ user, blobOffset }) => ({ user, extents: [{ ...user.extent, blob, blobOffset }] })));
+      const moveAll = ({ blob }: Location): Promise<number> => this.#moveAll(blob, copies, options);
       const extentBytes = await this.withNewBlob([content.subarray(0, read.blobBytes)], storageClass, moveAll, options);
       return { ...read, extentBytes };
     } finally {
       windows.give(content);
+    }
+  }
+
+  /** A write may split an extent during the copy. If the pieces stayed, the old blob would keep its space beside the new one. */
+  async #moveAll(blob: BlobId, copies: readonly Copy[], { emptiesSources }: RewriteOptions): Promise<number> {
+    const { metadataStore, clock } = this.options;
+    let moves = copies.flatMap((copy) => movesInto(blob, copy, copy.source.users));
+    let movedBytes = 0;
+    for (let pass = 1; ; pass++) {
+      const bytes = await this.move(moves);
+      movedBytes += bytes;
+      const hasMovedAll = bytes === moves.reduce((sum, { user }) => sum + user.extent.bytes, 0);
+      if (hasMovedAll || emptiesSources !== true || pass === REPACK_PASSES_MAX) return movedBytes;
+      moves = [];
+      for (const copy of copies) {
+        const { users } = sourceOf(copy.source.blob, await usersOf(metadataStore, copy.source.blob, clock));
+        moves = moves.concat(movesInto(blob, copy, users));
+      }
     }
   }
 
@@ -148,8 +184,8 @@ export class BlobRewriter {
     return bytes;
   }
 
-  async #readAll(sources: readonly Source[], content: Buffer): Promise<{ placed: Placed[] } & Omit<Rewritten, 'extentBytes'>> {
-    const placed: Placed[] = [];
+  async #readAll(sources: readonly Source[], content: Buffer): Promise<{ copies: Copy[] } & Omit<Rewritten, 'extentBytes'>> {
+    const copies: Copy[] = [];
     let blobBytes = 0;
     let unreadable: string | undefined;
     const unreadableBlobs: BlobId[] = [];
@@ -162,14 +198,10 @@ export class BlobRewriter {
         unreadableBlobs.push(source.blob);
         continue;
       }
-      let next = 0;
-      for (const { start, end } of source.spans) {
-        for (let user = source.users[next]; user !== undefined && user.extent.blobOffset < end; user = source.users[++next])
-          placed.push({ user, blobOffset: blobBytes + user.extent.blobOffset - start });
-        blobBytes += end - start;
-      }
+      copies.push({ source, blobOffset: blobBytes });
+      blobBytes += source.bytes;
     }
-    return { placed, blobBytes, unreadable, unreadableBlobs };
+    return { copies, blobBytes, unreadable, unreadableBlobs };
   }
 
   /** Joins the spans at the start of `out`. Returns false if the blob is gone. One read is cheaper than many, even with the gaps. */

@@ -1,6 +1,6 @@
 /**
  * Reclaims the space of partly unused blobs (I18). It copies what is in use into new blobs, and takes the most profitable ones first
- * (sparse-blobs.ts). File contents never change, and an extent that changes meanwhile is left alone. An old blob is freed as usual (I5),
+ * (sparse-blobs.ts). File contents never change, and a concurrent write always wins. An old blob is freed as usual (I5),
  * once no index backup needs it (I14), so the work goes in batches that each end with a backup.
  *
  * It works for four reasons:
@@ -250,7 +250,7 @@ export class Repacker {
     const { meter, clock, metadataStore } = this.#options;
     const startMs = clock.monotonicMs();
     try {
-      const options = { usesReserve: true, mayLack: run.mayLack };
+      const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true };
       const { unreadable, unreadableBlobs } = await this.#rewriter.rewrite(
         sources,
         metadataStore.classes.get(storageClass).number,

@@ -278,12 +278,14 @@ export class WriteBack {
     const { name, group } = metadataStore.classes.get(storageClass);
     const full = storageClass === undefined || group === '' ? 'the pool is full' : `the disks of the storage class "${name}" are full`;
     await this.commitOverwrites();
-    while (!this.#hasRoom(bytes, storageClass))
-      if (!(await space.reclaim({ bytes: bytes + this.#pendingBytes(), storageClass })) && !this.#hasRoom(bytes, storageClass))
-        throw (
-          space.refusalOf(storageClass) ??
-          new OperatingError('ENOSPC', full, { hint: 'Delete files, and any snapshots that hold them, or add a disk.' })
-        );
+    while (!this.#hasRoom(bytes, storageClass)) {
+      // The pending bytes include windows that are stored already, and the memory includes unused parts of windows.
+      const unstoredBytes = Math.min(this.#pendingBytes(), this.#memory.budget.usedBytes);
+      const hasGained = await space.reclaim({ bytes: bytes + unstoredBytes, storageClass });
+      if (hasGained || this.#hasRoom(bytes, storageClass)) continue;
+      const hint = 'Delete files, and any snapshots that hold them, or add a disk.';
+      throw space.refusalOf(storageClass) ?? new OperatingError('ENOSPC', full, { hint });
+    }
   }
 
   /** Stores a full window while writing continues. */

@@ -1,5 +1,4 @@
 /** What the files of this folder share: the components that they use, and the description of a run. */
-import type { BufferPool } from '../../base/data/buffers.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { contentBytesOf, type Location } from '../../base/data/location.js';
 import { ignoreFailure } from '../../base/errors.js';
@@ -11,7 +10,6 @@ import { referencesTo } from '../../namespace/packing/blob-users.js';
 
 export interface DedupParts extends RewriterOptions {
   readonly space: Space;
-  readonly windows: BufferPool;
 }
 
 /** Why data is left for a later run. */

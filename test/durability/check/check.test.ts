@@ -13,6 +13,7 @@ import { encodeDirent } from '../../../src/index/schema/dirent-row.js';
 import { decodeExtent, encodeExtent } from '../../../src/index/schema/extent-row.js';
 import { decodeInode } from '../../../src/index/schema/inode-row.js';
 import * as tables from '../../../src/index/schema/tables.js';
+import { spaceTotalsKey, sparseBlobKey } from '../../../src/index/schema/usage-rows.js';
 import { decodeCounters, encodeCounters, encodeNumber } from '../../../src/index/schema/work-rows.js';
 import { MetadataStore } from '../../../src/namespace/transactions/metadata-store.js';
 import { encodeLocation, MISSING } from '../../../src/storage/format/location-codec.js';
@@ -264,6 +265,7 @@ const cases: readonly Case[] = [
       const extent = decodeExtent(0, value);
       if (extent.kind === 'blob') tx.put(key, encodeExtent({ ...extent, blobOffset: 1_000_000 }));
     },
+    also: ['space-usage'],
     stays: true,
   },
   {
@@ -281,7 +283,22 @@ const cases: readonly Case[] = [
     break: async (tx) => {
       tx.delete(tables.blobKey(blob));
     },
+    also: ['space-usage'],
     stays: true,
+  },
+  {
+    code: 'space-total',
+    name: 'totals that are lost',
+    break: async (tx) => {
+      tx.delete(spaceTotalsKey(0));
+    },
+  },
+  {
+    code: 'space-usage',
+    name: 'a sparse blob that does not exist',
+    break: async (tx) => {
+      tx.put(sparseBlobKey({ storageClass: 0, rank: 3, blob: blob + 1000 }), encodeNumber(0));
+    },
   },
   {
     code: 'blob-unreferenced',

@@ -13,8 +13,9 @@ const PIECE = 16 * KiB;
 async function poolOf(test: Test, blobs: number): Promise<Pool> {
   const storage = new MemoryStorage(BLOB);
   storage.capacityBytes = blobs * BLOB;
-  storage.reserveBytes = BLOB;
+  storage.reserveBytes = 2 * BLOB;
   const pool = await openPool(test, { storage, settings: { writeBackBytesMax: 64 * BLOB } });
+  storage.reserveForIndexBackup(() => pool.namespace.metadataStore.unpackedBytes);
   const collector = new Collector({ ...pool, clock: systemClock, log: () => undefined });
   pool.namespace.space.reclaimer = () => collector.reclaim();
   return pool;
@@ -52,6 +53,29 @@ for (const flushEvery of [8, Infinity])
     t.ok((await contentOf(pool.namespace, ino)).equals(content));
     await checkRows(pool.index);
   });
+
+t.test('a blob is emptied although a write splits one of its extents during the copy', async (t) => {
+  const pool = await poolOf(t, 10);
+  const { namespace, storage } = pool;
+  const content = pattern(BLOB, 1);
+  const ino = await writeFile(namespace, ROOT, 'image', content);
+  const [old] = storage.blobs.keys();
+  const handle = await namespace.open(ino, O_RDWR, root);
+  await namespace.allocate(ino, handle, 0, BLOB / 2, { keepSize: true, punch: true, zero: false }, root);
+  content.fill(0, 0, BLOB / 2);
+  const store = storage.store.bind(storage);
+  storage.store = async (...call) => {
+    storage.store = store;
+    await namespace.write(ino, handle, BLOB - PIECE, content.subarray(BLOB - PIECE, BLOB - PIECE + 1), root);
+    await namespace.flush(ino, handle);
+    await namespace.release(ino, handle);
+    return store(...call);
+  };
+  t.equal((await namespace.repacker.repackAll(async () => undefined)).blobs, 1);
+  t.notOk([...storage.blobs.keys()].some((blob) => blob === old));
+  t.ok((await contentOf(namespace, ino)).equals(content));
+  await checkRows(pool.index);
+});
 
 t.test('the emptiest blob goes first, and finding it reads no other extents', async (t) => {
   const pool = await poolOf(t, 400);

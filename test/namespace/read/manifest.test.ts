@@ -4,6 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import type { IndexStore } from '../../../src/index/api/index-store.js';
+import { TABLES } from '../../../src/index/schema/tables.js';
 import { decodeInode } from '../../../src/index/schema/inode-row.js';
 import { inodeKey } from '../../../src/index/schema/tables.js';
 import { Manifests } from '../../../src/namespace/read/manifest.js';
@@ -21,11 +22,12 @@ interface Scans {
   rows: number;
 }
 
-/** The index, and what is asked of it outside of transactions. */
+/** The index, and the extents that are asked of it outside of transactions. */
 function counting(index: IndexStore, scans: Scans): IndexStore {
   return over(index, {
     scan: async (range) => {
       const rows = await index.scan(range);
+      if (range.start[0] !== TABLES.extent) return rows;
       scans.count++;
       scans.rows += rows.length;
       return rows;

@@ -81,6 +81,8 @@ t.test('a reader of a snapshot gets the same read-ahead, and looks up the extent
     return right;
   };
   t.ok(await isRight(0));
+  // Background tasks read the index too.
+  await pool.namespace.tasks.stop();
   const scanned = countScanned(pool.working);
   for (let at = MiB; at < content.length; at += MiB) {
     if (at === 5 * MiB) t.equal(reads.length, 3, 'two more blobs are on their way');

@@ -1,7 +1,7 @@
 /** Tests borrowing, reading and returning blobs between partitions. */
 import t from 'tap';
 import { recordEndangered } from '../../../src/durability/survey/survey.js';
-import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
+import { parseBlobKey, tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { checkRows } from '../../namespace/check.js';
 import {
   codeOf,
@@ -78,6 +78,7 @@ t.test('a blob whose row is lost does not block a move', async (t) => {
   const [a, b] = pools;
   const { key } = await damageRow(a.index, tableRange(TABLES.blob, 1));
   await a.index.transact((tx) => tx.delete(key));
+  a.namespace.metadataStore.locations.forget(parseBlobKey(key));
   await shareFile(pools, 0, 1, 'f');
   await shareFile(pools, 1, 0, 'f', 'back');
   t.equal(await codeOf(() => readFile(b, 'f')), 'EIO');
@@ -146,23 +147,27 @@ t.test('a move converts data that has less parity than its new class, also in a 
 t.test('a shared pack is repacked only when all partitions together use little of it', async (t) => {
   const pools = await cluster(t);
   const [a, b, c] = pools;
-  for (let at = 0; at < 12; at++) await writeFile(a.namespace, ROOT, `s${at}`, pattern(3000, at));
+  for (let at = 0; at < 21; at++) await writeFile(a.namespace, ROOT, `s${at}`, pattern(3000, at));
   await a.namespace.packer.packAll();
-  for (let at = 0; at < 12; at++)
+  for (let at = 0; at < 21; at++)
     if (at % 3 > 0) {
       await shareFile(pools, 0, at % 3, `s${at}`);
       await a.namespace.unlink(ROOT, `s${at}`);
     }
   const repack = async (): Promise<number[]> => {
     const counts: number[] = [];
-    for (const { namespace } of pools) counts.push((await namespace.packer.repackAll()).sparsePacks);
+    for (const { namespace } of pools) {
+      await namespace.repacker.measureAll(async () => undefined);
+      counts.push((await namespace.packer.repackAll()).sparsePacks);
+    }
     return counts;
   };
   t.same(await repack(), [0, 0, 0]);
-  for (let at = 3; at < 12; at++) await pools[at % 3]?.namespace.unlink(ROOT, `s${at}`);
-  t.same(await repack(), [1, 1, 1]);
+  for (let at = 3; at < 21; at++) await pools[at % 3]?.namespace.unlink(ROOT, `s${at}`);
+  await a.namespace.unlink(ROOT, 's0');
+  t.same(await repack(), [0, 1, 1]);
   await settleLoans(pools);
-  t.equal(a.storage.usedBytes, DATA.length + 3000);
+  t.equal(a.storage.usedBytes, DATA.length);
   t.same([await readFile(b, 's1'), await readFile(c, 's2')], [pattern(3000, 1), pattern(3000, 2)]);
 });
 
