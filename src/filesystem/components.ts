@@ -9,7 +9,7 @@ import { BlobWriter } from '../namespace/content/blob-writer.js';
 import { Budget } from '../namespace/inodes/budget.js';
 import { BufferPool } from '../base/data/buffers.js';
 import { Pins } from '../base/data/pins.js';
-import { Committer } from '../namespace/write/commits.js';
+import { Committer, type CommitterOptions } from '../namespace/write/commits.js';
 import { Directories } from '../namespace/tree/directories.js';
 import { Fetcher } from '../namespace/read/fetcher.js';
 import { FileClock } from '../namespace/api/file-clock.js';
@@ -82,18 +82,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const meter = new Meter({ ...common, stopped, previousEpoch: options.previousEpoch });
   const rewriting = { ...common, activeInodes, pins, kept, meter, windows, newWriteBackId: () => writeBack.newWriteBackId() };
   const { packer, repacker } = packersOf({ ...rewriting, stopped });
-  const committer = new Committer({
-    ...common,
-    memory,
-    writeBack,
-    onPackable: (bytes, file) => {
-      // The packer will need the room, and must not take it from the repacker.
-      space.stored(bytes);
-      packer.note(bytes, file);
-    },
-    onInline: (ino, offsets) => packer.noteExtents(ino, offsets),
-    onSettled: (active) => activeInodes.settleLater(active),
-  });
+  const committer = committerOf({ ...common, memory, writeBack }, { space, packer, activeInodes });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
   const linkedLocks = new LinkedLocks(index, clock, metadataStore.clockWatch);
@@ -168,6 +157,22 @@ function packersOf(options: RepackerOptions): { packer: Packer; repacker: Repack
     repacker.wake();
   };
   return { packer: new Packer({ ...options, repacker }), repacker };
+}
+
+function committerOf(
+  options: Omit<CommitterOptions, 'onPackable' | 'onInline' | 'onSettled'>,
+  { space, packer, activeInodes }: { space: Space; packer: Packer; activeInodes: ActiveInodes },
+): Committer {
+  return new Committer({
+    ...options,
+    onPackable: (bytes, file) => {
+      // The packer will need the room, and must not take it from the repacker.
+      space.stored(bytes);
+      packer.note(bytes, file);
+    },
+    onInline: (ino, offsets) => packer.noteExtents(ino, offsets),
+    onSettled: (active) => activeInodes.settleLater(active),
+  });
 }
 
 function windowPool({ storage, settings, clock }: NamespaceOptions): BufferPool {

@@ -104,7 +104,7 @@ export const REPACKED_SHARD_BYTES_MIN = 512 * KiB;
 export const REPACK_EXAMINED_MAX = 65_536;
 /** How often the repacker looks for the extents of a blob that keep changing while it moves them. */
 export const REPACK_PASSES_MAX = 8;
-/** An unreadable blob is tried again after this time. */
+/** An unreadable blob is examined again after this time. */
 export const REPACK_RETRY_MS = 60_000;
 /** The repacker keeps this share of a pool free, or this share of its free and reclaimable space if that is less. */
 export const FREE_SHARE_OF_POOL = 0.1;

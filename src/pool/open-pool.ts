@@ -242,7 +242,11 @@ class PoolOpener {
     const { environment, log } = this.#options;
     const tasks = namespace.tasks.group({ clock: environment.clock, log });
     this.#closing.push(() => tasks.stop());
-    deadDisks.start(tasks, { moveVotes: () => members.wake(), coverIndexBackup: () => services.renewal.recount() });
+    deadDisks.start(tasks, {
+      moveVotes: () => members.wake(),
+      coverIndexBackup: () => services.renewal.recount(),
+      hasStaleShards: () => services.isSearching,
+    });
   }
 
   async #openKeySlots(diskSet: DiskSet, leader: QuorumLog): Promise<PoolKeySlots | undefined> {

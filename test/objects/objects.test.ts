@@ -1,7 +1,7 @@
 /** Tests single objects and buckets of the object store, together with changes through the mount's interface. */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import type { Outdated } from '../../src/namespace/api/object-store.js';
+import type { Outdated } from '../../src/namespace/api/object-change-feed.js';
 import { checkRows } from '../namespace/check.js';
 import { codeOf, collect, contentOf, O_TRUNC, O_WRONLY, pattern, root, rowsByTable, until } from '../namespace/fixture.js';
 import { BucketRig, contentOfReader, md5, owner, reasonOf } from './fixture.js';

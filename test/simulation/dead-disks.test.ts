@@ -210,6 +210,35 @@ await t.test('the setting switches the rebuild off and on', async (t) => {
   t.notOk(scene.world.membership.members.some(({ number }) => number === 1));
 });
 
+for (const restarts of [false, true])
+  await t.test(`a disk that returns ${restarts ? 'to a closed' : 'to an open'} pool gets its share of the data`, async (t) => {
+    const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 40);
+    scene.pull(4);
+    await scene.pass(2);
+    t.equal(scene.shardsOn(4), 0);
+    if (restarts) await scene.world.stop();
+    scene.plug(4);
+    if (restarts) await scene.world.start();
+    await scene.pass(3);
+    t.ok(scene.shardsOn(4) > 20, `${scene.shardsOn(4)} of 120 shards`);
+  });
+
+await t.test('a rebuild waits for the repacker, when a write has taken its room', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 20);
+  const { pool } = scene;
+  const { space } = pool.namespace;
+  const roomBytes = pool.storage.roomBytes.bind(pool.storage);
+  let isFull = true;
+  pool.storage.roomBytes = () => (isFull && pool.jobs.isActive('heal') ? new Map() : roomBytes());
+  space.reclaim = async () => {
+    isFull = false;
+    return true;
+  };
+  scene.pull(4);
+  await scene.pass(1.4);
+  t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
+});
+
 await t.test('a rebuild that would fill the pool waits until there is room', async (t) => {
   const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 0);
   while ((await scene.within(scene.pool.storage.capacity(true))).usableFreeBytes > 6 * MiB) await scene.write(MiB);

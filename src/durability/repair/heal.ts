@@ -16,6 +16,7 @@ import type { Location } from '../../base/data/location.js';
 import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
+import { locationOf } from '../../namespace/packing/blob-users.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace, type Usage } from '../jobs/pace.js';
@@ -236,12 +237,18 @@ export class Heal implements JobKind {
   }
 
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
-    const { metadataStore } = this.#options.namespace;
-    const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
+    const { namespace, deadDisks } = this.#options;
+    let location = await locationOf(namespace.metadataStore, blob);
+    let hasRoom = false;
+    if (location !== undefined && deadDisks !== undefined && deadDisks.shardsOf(location).length > 0) {
+      hasRoom = await deadDisks.makeRoom(location);
+      // The repacker may have freed this very blob.
+      location = await locationOf(namespace.metadataStore, blob);
+    }
     // It is unknown which shards of an inconsistent blob are right, so none is rewritten.
     if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);
-    const dead = this.#options.deadDisks?.shardsOf(location) ?? [];
+    const dead = hasRoom ? (deadDisks?.shardsOf(location) ?? []) : [];
     const shards = [...new Set([...bad, ...view.missing(location), ...dead])].sort((a, b) => a - b);
     if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) return undefined;
     const spare = view.good(location, shards) - location.k;
@@ -263,7 +270,10 @@ export class Heal implements JobKind {
       );
     if (outBlobs > 0) reasons.push(`${blobsHave(outBlobs)} shards on offline disks`);
     const hasGroups = this.#options.namespace.metadataStore.classes.all().some(({ group }) => group !== '');
-    const remedy = `reconnect or replace the missing disks, or add a disk${hasGroups ? ' to their group' : ''}`;
+    const lacksDisks = this.#options.disks.members().some(({ member, disk }) => member.role === 'data' && disk === undefined);
+    const addDisk = `add a disk${hasGroups ? ' to their group' : ''}`;
+    const onlineRemedy = unreadableBlobs > 0 ? 'see "ostraka lost list"' : `free some space, or ${addDisk}`;
+    const remedy = lacksDisks ? `reconnect or replace the missing disks, or ${addDisk}` : onlineRemedy;
     const lacking = reasons.length === 0 ? [] : [`${reasons.join('; ')}: ${remedy}`];
     if (inconsistent > 0) lacking.unshift(inconsistentText(inconsistent));
     return [...(damagedRows > 0 ? [damagedRowsText(damagedRows)] : []), ...lacking].join('; ');

@@ -72,7 +72,8 @@ export class Compact implements JobKind {
     const left = await space.reclaimableOf(undefined);
     if (left.keptBytes > 0 && renewal.failure !== undefined) obstacles.push(`the index backup has failed: ${renewal.failure.message}`);
     const freedBytes = Math.max(0, gainedBytes + before.keptBytes - left.keptBytes);
-    const result = { freedBytes, copiedBytes, blobs, leftBytes: left.sparseBytes + left.keptBytes };
+    const unreadableBytes = space.userBytesOf([...space.unreadableDiskBytes.values()].reduce((sum, bytes) => sum + bytes, 0));
+    const result = { freedBytes, copiedBytes, blobs, leftBytes: left.sparseBytes + left.keptBytes + unreadableBytes };
     if (obstacles.length > 0)
       throw new JobUnfinished(`${formatBytes(result.leftBytes)} could not be reclaimed: ${obstacles.join('; ')}`, result);
     return result;

@@ -1,6 +1,6 @@
 /**
- * Computes what deleting one snapshot would free: the inline data that no older snapshot needs, and the blobs to which nothing else refers.
- * A blob of which a file still uses a part does not count, although repacking may free the rest later.
+ * Computes what deleting one snapshot would free: the data that no older snapshot needs. A blob in which extents overlap, or which
+ * older versions use, counts only if nothing else refers to it.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
@@ -15,6 +15,7 @@ import { extentOfRow, type ContentId } from '../../namespace/content/content.js'
 import { savedContent, unsavedIn } from '../../namespace/content/saved-ranges.js';
 import { FREED_BLOBS_MAX } from '../limits.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
+import { usageOf } from '../../namespace/transactions/usage-change.js';
 
 /** The extents that are examined under the lock at a time. */
 const STEP_ROWS = 32;
@@ -38,8 +39,12 @@ export async function freedBytesOf(metadataStore: MetadataStore, clock: Pick<Clo
   const count = async (content: ContentId, extent: Extent): Promise<void> => {
     const needed = await neededBytes(content, extent);
     if (extent.kind === 'inline') freedBytes += extent.bytes - needed;
-    if (extent.kind === 'inline' || needed > 0) return;
+    if (extent.kind === 'inline') return;
     const { blob } = extent;
+    const usage = await usageOf(index, blob);
+    // No other extent covers the range, so the repacker can reclaim it (I18).
+    if (usage?.state === 'plain') freedBytes += Math.round(((extent.bytes - needed) * usage.storedBytes) / usage.contentBytes);
+    if (usage?.state === 'plain' || needed > 0) return;
     const references = (left.get(blob) ?? referencesOf(await index.get(referencesKey(blob)))) - 1;
     left.delete(blob);
     if (references === 0) freedBytes += (await locations.find(blob))?.bytes ?? 0;

@@ -65,6 +65,8 @@ export class Space {
   repacker: (need: Need) => Promise<boolean> = async () => false;
   /** Has the other partitions of a cluster reclaim their space, which lies on the same stores. */
   othersReclaimer: Reclaimer = async () => false;
+  /** By class, the sparse space on the disks that lies in unreadable blobs. It counts as live. The repacker sets it. */
+  unreadableDiskBytes: ReadonlyMap<number, number> = new Map();
   readonly #index: IndexStore;
   readonly #storage: Storage;
   readonly #clock: Clock;
@@ -104,7 +106,7 @@ export class Space {
     if (this.#indexSpace.exhausted && totals.keptDiskBytes === 0) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
     const isReclaimable = capacity.refusal === undefined && !(await isUndecided(this.#index));
     const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
-    const reclaimableBytes = isReclaimable ? this.userBytesOf(diskBytes, storageClass) : 0;
+    const reclaimableBytes = isReclaimable ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass) : 0;
     const { usableBytes, usableFreeBytes } = capacity;
     return { ...capacity, availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)) };
   }
@@ -125,7 +127,11 @@ export class Space {
   /** Returns what the blobs of each class take. */
   async #totals(): Promise<[number, SpaceTotals][]> {
     const rows = await this.#index.scan(tableRange(TABLES.spaceTotals, CHANGE_STEP_ROWS));
-    return rows.map((row) => attempt(() => decodeSpaceTotalsRow(row))).filter((entry) => entry !== undefined);
+    const stored = rows.map((row) => attempt(() => decodeSpaceTotalsRow(row))).filter((entry) => entry !== undefined);
+    return stored.map(([number, totals]) => {
+      const stuckBytes = Math.min(totals.sparseDiskBytes, this.unreadableDiskBytes.get(number) ?? 0);
+      return [number, addTotals(totals, { ...NO_SPACE, liveDiskBytes: stuckBytes, sparseDiskBytes: -stuckBytes })];
+    });
   }
 
   async #sumOf(counts: (storageClass: { group: string }, number: number) => boolean): Promise<SpaceTotals> {

@@ -27,18 +27,22 @@ import {
   SHARED_MEASURE_INTERVAL_MS,
   SHARED_MEASURE_URGENT_MS,
 } from '../limits.js';
-import { BlobRewriter, LackingShards, type RewriterOptions } from './blob-rewriter.js';
+import { BlobRewriter, LackingShards, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
 import { type Group, SparseBlobs } from './sparse-blobs.js';
 
 export interface RepackerOptions extends RewriterOptions, Pick<CoreParts, 'space' | 'tasks' | 'stopped'> {}
 
-/** Is called after each new blob, with the group that it has replaced. It may wait or throw. */
-export type AfterGroup = (group: Group) => Promise<void>;
+/** The content that a rewrite has copied, and the space that it gains on the disks. */
+type Gain = Pick<Group, 'bytes' | 'gainBytes'>;
+
+/** Is called after each rewrite. It may wait or throw. */
+export type AfterGroup = (gain: Gain) => Promise<void>;
 
 /** One run over some classes. */
 class Run {
   /** The old blobs whose extents have moved. */
   blobs = 0;
+  unreadableBlobs = 0;
   /** More was wanted than could be repacked. */
   isExhausted = false;
   /** Why sparse blobs were left as they are. */
@@ -96,6 +100,8 @@ export class Repacker {
   /** Frees deleted data, and brings the figures of all blobs up to date. @param pause is called after each step, and may wait or throw */
   async measureAll(pause: () => Promise<void>): Promise<void> {
     await this.#options.space.freeDeleted();
+    this.#sparse.retryAll();
+    await this.#countUnreadable();
     await this.#measure(0, pause);
   }
 
@@ -120,6 +126,10 @@ export class Repacker {
     return { blobs: run.blobs, obstacles: [...run.obstacles] };
   }
 
+  async #countUnreadable(): Promise<void> {
+    this.#options.space.unreadableDiskBytes = await this.#sparse.unreadableDiskBytes();
+  }
+
   /** @param sharedAgeMs blobs that other partitions use too are measured again if that was last done this long ago */
   async #measure(sharedAgeMs: number, pause?: () => Promise<void>): Promise<void> {
     const { meter, clock } = this.#options;
@@ -134,6 +144,7 @@ export class Repacker {
   async #keepFree(): Promise<void> {
     const { space, storage, clock } = this.#options;
     if (clock.monotonicMs() < this.#restUntilMs) return;
+    await this.#countUnreadable();
     const run = new Run();
     for (const storageClass of await space.sparseClasses()) {
       if (!storage.storesInFullAs(storageClass)) continue;
@@ -192,6 +203,7 @@ export class Repacker {
     if (stopped()) return false;
     await repack();
     if (run.blobs === 0 && missingBytes() > 0) {
+      await this.#countUnreadable();
       await this.#measure(SHARED_MEASURE_URGENT_MS);
       await repack();
     }
@@ -217,56 +229,61 @@ export class Repacker {
 
   async #repackWhile(run: Run, storageClass: number, isWanted: () => boolean | Promise<boolean>, after?: AfterGroup): Promise<void> {
     const { stopped, clock } = this.#options;
-    while (!stopped() && (await isWanted())) {
-      const group = await this.#repackNext(run, storageClass);
-      run.isExhausted ||= group === undefined;
-      if (group === undefined) return;
-      await after?.(group);
-      await clock.yield();
+    const { unreadableBlobs } = run;
+    try {
+      while (!stopped() && (await isWanted())) {
+        const gain = await this.#repackNext(run, storageClass);
+        run.isExhausted ||= gain === undefined;
+        if (gain === undefined) return;
+        await after?.(gain);
+        await clock.yield();
+      }
+    } finally {
+      if (run.unreadableBlobs > unreadableBlobs) await this.#countUnreadable();
     }
   }
 
   /** Repacks one group. If even the reserve has no room for it, this frees the old blobs, and then tries ever smaller groups. */
-  async #repackNext(run: Run, storageClass: number): Promise<Group | undefined> {
+  async #repackNext(run: Run, storageClass: number): Promise<Gain | undefined> {
     const { storage, stopped } = this.#options;
     let bytesMax = Infinity;
     while (!stopped()) {
-      const { group, refusal } = await this.#rewriting.enqueue(async () => {
+      const { group, outcome } = await this.#rewriting.enqueue(async () => {
         const next = await this.#sparse.next({ storageClass, rankEnd: run.rankEnd, bytesMax });
         const lacksDisks = next !== undefined && !run.mayLack && !storage.storesInFullAs(storageClass);
-        return { group: next, refusal: lacksDisks ? 'offline' : next && (await this.#rewrite(run, next)) };
+        return { group: next, outcome: lacksDisks ? ('offline' as const) : next && (await this.#rewrite(run, next)) };
       });
-      if (refusal === 'offline') run.obstacles.add('disks are offline, so new blobs would lack shards');
+      if (outcome === 'offline') run.obstacles.add('disks are offline, so new blobs would lack shards');
       if (group === undefined && bytesMax < Infinity) run.obstacles.add('the disks have no room for the data that is still in use');
-      if (group === undefined || refusal === 'offline') return undefined;
-      if (refusal === undefined) return group;
+      if (group === undefined || outcome === 'offline') return undefined;
+      if (outcome !== 'full') return outcome;
       // A disk that has refused a write has released its reserve file, so the same size is tried once more.
       if (!(await this.#release())) bytesMax = bytesMax === Infinity ? group.bytes : Math.floor(group.bytes / 2);
     }
     return undefined;
   }
 
-  async #rewrite(run: Run, { sources, storageClass, gainBytes }: Group): Promise<'full' | 'offline' | undefined> {
+  async #rewrite(run: Run, { sources, storageClass, bytes, gainBytes }: Group): Promise<Gain | 'full' | 'offline'> {
     const { meter, clock, metadataStore } = this.#options;
     const startMs = clock.monotonicMs();
+    const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true };
+    let rewritten: Rewritten;
     try {
-      const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true };
-      const { unreadable, unreadableBlobs } = await this.#rewriter.rewrite(
-        sources,
-        metadataStore.classes.get(storageClass).number,
-        options,
-      );
-      if (unreadable !== undefined && run.obstacles.size === 0) run.obstacles.add(unreadable);
-      for (const blob of unreadableBlobs) this.#sparse.skip(blob);
-      run.blobs += sources.length - unreadableBlobs.length;
+      rewritten = await this.#rewriter.rewrite(sources, metadataStore.classes.get(storageClass).number, options);
     } catch (thrown) {
       if (isErrno(thrown, 'ENOSPC')) return 'full';
       if (thrown instanceof LackingShards) return 'offline';
       throw asOperatingError(thrown);
     }
+    const { unreadable, unreadableBlobs, blobBytes } = rewritten;
+    if (unreadable !== undefined && run.obstacles.size === 0) run.obstacles.add(unreadable);
+    for (const blob of unreadableBlobs) this.#sparse.skip(blob);
+    run.unreadableBlobs += unreadableBlobs.length;
+    run.blobs += sources.length - unreadableBlobs.length;
     for (const { blob } of sources) await meter.measureIfOutdated(blob);
-    this.#batch.gainBytes += gainBytes;
+    const gain = { bytes: blobBytes, gainBytes: Math.floor((gainBytes * blobBytes) / bytes) };
+    this.#batch.gainBytes += gain.gainBytes;
     this.#batch.ms += clock.monotonicMs() - startMs;
-    return undefined;
+    return gain;
   }
 }

@@ -15,7 +15,7 @@ import { diskBytesOf, rankOf, repackedBytesMin } from '../transactions/blob-usag
 import { usageOf } from '../transactions/usage-change.js';
 import type { Meter } from '../usage/meter.js';
 import { sourceOf, type Source } from './blob-rewriter.js';
-import { unchangedUsers, usersOf } from './blob-users.js';
+import { locationOf, unchangedUsers, usersOf } from './blob-users.js';
 
 export interface SparseBlobsOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'clock'> {
   readonly meter: Meter;
@@ -49,14 +49,38 @@ const sumOf = (candidates: readonly Candidate[], of: (candidate: Candidate) => n
   candidates.reduce((sum, candidate) => sum + of(candidate), 0);
 
 export class SparseBlobs {
-  /** The blobs that could not be read, and when they are tried again. */
+  /** The blobs that could not be read, and when they are examined again. */
   readonly #unreadable = new LRUCache<BlobId, number>({ max: REPACK_EXAMINED_MAX });
 
   constructor(private readonly options: SparseBlobsOptions) {}
 
-  /** Leaves out a blob for a while, so that heal can repair it. */
+  /** Leaves out a blob until it can be read again. */
   skip(blob: BlobId): void {
     this.#unreadable.set(blob, this.options.clock.monotonicMs() + REPACK_RETRY_MS);
+  }
+
+  /** Has all blobs that are left out tried again. */
+  retryAll(): void {
+    this.#unreadable.clear();
+  }
+
+  /** Takes back the blobs that can be read again, and returns the sparse space of the others on the disks, by class. */
+  async unreadableDiskBytes(): Promise<Map<number, number>> {
+    const { metadataStore, storage, clock } = this.options;
+    const byClass = new Map<number, number>();
+    for (const [blob, retryMs] of [...this.#unreadable.entries()]) {
+      const usage = await metadataStore.unlessDamaged(`blob ${blob}`, () => usageOf(metadataStore.index, blob));
+      const location = await locationOf(metadataStore, blob);
+      const isDue = retryMs <= clock.monotonicMs();
+      if (usage === undefined || (isDue && location !== undefined && (await storage.isReadable(location)))) {
+        this.#unreadable.delete(blob);
+        continue;
+      }
+      if (isDue) this.skip(blob);
+      byClass.set(usage.storageClass, (byClass.get(usage.storageClass) ?? 0) + usage.sparseDiskBytes);
+      await clock.yield();
+    }
+    return byClass;
   }
 
   /** Returns the most profitable group, or undefined if no rewrite would gain space. */
@@ -96,7 +120,7 @@ export class SparseBlobs {
     for await (const blob of this.#listed(choice)) {
       examined++;
       if (examined > REPACK_EXAMINED_MAX) return;
-      if ((this.#unreadable.get(blob) ?? -Infinity) > clock.monotonicMs()) continue;
+      if (this.#unreadable.has(blob)) continue;
       const candidate = await metadataStore.unlessDamaged(`blob ${blob}`, () => this.#candidateOf(blob, choice));
       if (candidate !== undefined) yield candidate;
       await clock.yield();

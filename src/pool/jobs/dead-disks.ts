@@ -39,6 +39,8 @@ export interface DeathDuties {
   readonly moveVotes: () => void;
   /** Replaces the copies of the newest index backup that are missing. */
   readonly coverIndexBackup: () => void;
+  /** Whether a disk that has returned may still hold shards that were rebuilt elsewhere. */
+  readonly hasStaleShards: () => boolean;
 }
 
 export interface Rebuild {
@@ -68,6 +70,8 @@ export class DeadDisks implements DeadShards {
   #planned: { readonly membership: Membership; readonly lastHeal: unknown } | undefined;
   /** The work for which heal was last started. */
   #started = '';
+  /** After heal has found no room, when it tries again. */
+  #retryAtMs: number | undefined;
 
   private constructor(options: DeadDisksOptions) {
     this.#options = options;
@@ -116,18 +120,33 @@ export class DeadDisks implements DeadShards {
     return [...this.#plans].some(([disk, { hasWork }]) => hasWork && this.has(disk));
   }
 
-  /** Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need. */
   shardsOf({ shards, storageClass }: Location): number[] {
-    const { namespace, storage } = this.#options;
-    const { name } = namespace.classes.defined.get(storageClass);
-    const mayRebuild = (disk: DiskNumber): boolean => {
-      const plan = this.#plans.get(disk);
-      if (plan === undefined || !this.has(disk) || plan.obstacles.some((each) => each.name === name)) return false;
-      const roomBytes = storage.roomBytes();
-      const withRoom = { ...this.#scene, isWritable: (other: DiskNumber) => (roomBytes.get(other) ?? 0) > 0 };
-      return rebuildObstacles(withRoom, disk).every((each) => each.name !== name);
-    };
+    const { name } = this.#options.namespace.classes.defined.get(storageClass);
+    const mayRebuild = (disk: DiskNumber): boolean =>
+      this.has(disk) && this.#plans.get(disk)?.obstacles.every((each) => each.name !== name) === true;
     return shards.flatMap(({ disk }, shard) => (mayRebuild(disk) ? [shard] : []));
+  }
+
+  /** Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need. */
+  async makeRoom(location: Location): Promise<boolean> {
+    const { namespace, clock } = this.#options;
+    const { number: storageClass } = namespace.classes.defined.get(location.storageClass);
+    while (!this.#hasRoom(location)) {
+      if (this.#retryAtMs !== undefined) return false;
+      const bytes = Math.max(0, namespace.space.blobRoomOf(storageClass)) + location.bytes;
+      const hasGained = await namespace.space.reclaim({ bytes, storageClass });
+      if (!hasGained && !this.#hasRoom(location)) this.#retryAtMs = clock.monotonicMs() + REBUILD_PLAN_MS;
+    }
+    return true;
+  }
+
+  #hasRoom(location: Location): boolean {
+    const { namespace, storage } = this.#options;
+    const { name } = namespace.classes.defined.get(location.storageClass);
+    const roomBytes = storage.roomBytes();
+    const withRoom = { ...this.#scene, isWritable: (other: DiskNumber) => (roomBytes.get(other) ?? 0) > 0 };
+    const dead = this.shardsOf(location).flatMap((shard) => location.shards[shard]?.disk ?? []);
+    return dead.every((disk) => rebuildObstacles(withRoom, disk).every((each) => each.name !== name));
   }
 
   /** Returns what would keep each active data disk from being rebuilt if it died now, or undefined if the shards are not counted yet. */
@@ -165,6 +184,7 @@ export class DeadDisks implements DeadShards {
     if (state === 'paused') return 'heal is paused';
     // Another heal follows, or the next plan finds out whether one can.
     if (jobs.isActive('heal') || this.#isPlanOld || this.#work !== this.#started) return undefined;
+    if (this.#retryAtMs !== undefined) return 'the other disks have no room at present';
     if (state === 'cancelled') return 'heal was cancelled, and starts again within ten minutes';
     return state === 'failed' ? `heal has not finished: ${message ?? 'it gave no reason'}` : undefined;
   }
@@ -203,8 +223,23 @@ export class DeadDisks implements DeadShards {
       this.#planAtMs = -Infinity;
     }
     if (this.#isPlanOld || this.#options.clock.monotonicMs() >= this.#planAtMs) await this.#plan(dead);
+    if (this.#options.clock.monotonicMs() >= (this.#retryAtMs ?? Infinity)) {
+      this.#retryAtMs = undefined;
+      this.#started = '';
+    }
     await this.#startHeal();
+    await this.#refill(duties);
     await this.#times.save();
+  }
+
+  /** A disk that returns after its rebuild is empty. Without a rebalance, the others would fill up while it has room. */
+  async #refill({ hasStaleShards }: DeathDuties): Promise<void> {
+    const { jobs, log } = this.#options;
+    const disks = this.#times.recovered;
+    if (disks.length === 0 || hasStaleShards()) return;
+    log('info', 'data is being moved to disks that have returned', { disks });
+    if (!jobs.isActive('rebalance')) await jobs.start('rebalance');
+    for (const disk of disks) this.#times.forget(disk);
   }
 
   get #isPlanOld(): boolean {

@@ -221,6 +221,11 @@ export class Services {
     this.#poll('convert-start', 'starting a conversion', (isRetry) => this.#conversion.round(isRetry));
   }
 
+  /** Whether a search for stranded records is running or due. */
+  get isSearching(): boolean {
+    return this.#sweepWanted || this.#sweeping !== undefined;
+  }
+
   /** A deleted snapshot gives its data to the collector in the background, and a waiting write must not fail before that (I18). */
   async #freeDeleted(): Promise<boolean> {
     const { namespace, clock } = this.#options;

@@ -49,14 +49,18 @@ export class OutageTimes {
     this.#savedMs = options.clock.monotonicMs();
   }
 
-  /** Continues the recorded outages of the disks that are still away. A damaged row only restarts their times. */
+  /** Continues the recorded outages of the disks that are still away, or were dead. A damaged row only restarts their times. */
   async load(away: ReadonlySet<DiskNumber>): Promise<void> {
     const { index, clock, limitMs } = this.#options;
     const row = await jsonSetting(index, outageTimesKey(), rowSchema);
     if (row === undefined) return;
     const nowMs = clock.monotonicMs();
     const closedMs = 1000 * Math.max(0, clock.now().seconds - row.savedAt);
-    for (const { disk, awayMs, isAway, wasDead } of row.disks.filter(({ disk }) => away.has(disk))) {
+    for (const { disk, awayMs, isAway, wasDead } of row.disks) {
+      if (!away.has(disk)) {
+        if (wasDead) this.#outages.set(disk, { awayMs: 0, isAway: false, changedMs: nowMs, graceUntilMs: nowMs, wasDead });
+        continue;
+      }
       const graceMs = isAway && awayMs >= limitMs() ? 0 : Math.min(OUTAGE_GRACE_MS, limitMs());
       const sumMs = isAway ? awayMs + closedMs : awayMs;
       this.#outages.set(disk, { awayMs: sumMs, isAway: true, changedMs: nowMs, graceUntilMs: nowMs + graceMs, wasDead });
@@ -81,8 +85,22 @@ export class OutageTimes {
       }
       outage.wasDead ||= this.isDead(disk);
       const isOver = !outage.isAway && nowMs - outage.changedMs >= OUTAGE_FORGET_MS;
-      if (isOver || !watched.has(disk)) this.#outages.delete(disk);
+      if (isOver) outage.awayMs = 0;
+      if ((isOver && !outage.wasDead) || !watched.has(disk)) this.#outages.delete(disk);
     }
+  }
+
+  /** The disks that were dead, and have worked for a while since. Their outages are kept until `forget` is called. */
+  get recovered(): DiskNumber[] {
+    const { clock, limitMs } = this.#options;
+    const sinceMs = clock.monotonicMs() - Math.min(OUTAGE_FORGET_MS, limitMs());
+    return [...this.#outages]
+      .filter(([, { wasDead, isAway, changedMs }]) => wasDead && !isAway && changedMs <= sinceMs)
+      .map(([disk]) => disk);
+  }
+
+  forget(disk: DiskNumber): void {
+    this.#outages.delete(disk);
   }
 
   /** Returns the time until a disk that is away counts as dead. It is infinite if the setting is off, or the disk is not away. */

@@ -142,6 +142,8 @@ export interface PoolCapacity {
   readonly usableFreeBytes: number;
   /** The raw space that compaction can free, on disks whose file systems cannot punch holes. */
   readonly rawDeadBytes?: number;
+  /** The raw space that is missing from the reserves of the disks. Freed space goes there first. */
+  readonly rawOverdrawnBytes?: number;
   /** Why no blob can be stored regardless of free space: too few disks are online (EIO), or some of them are read-only (EROFS). */
   readonly refusal: OperatingError | undefined;
 }

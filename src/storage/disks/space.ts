@@ -199,6 +199,7 @@ export class Space {
     const free: SizedDisk[] = [];
     let rawTotalBytes = 0;
     let rawFreeBytes = 0;
+    let rawOverdrawnBytes = 0;
     for (const { member, disk, readOnly } of members) {
       const known = this.#known.get(member.number);
       if (!known) continue;
@@ -207,7 +208,9 @@ export class Space {
       if (!disk || readOnly) continue;
       rawTotalBytes += known.totalBytes;
       rawFreeBytes += Math.max(0, known.freeBytes);
-      free.push({ ...place, bytes: Math.max(0, known.freeBytes - this.#unusedBytes(known, 1)) });
+      const roomBytes = known.freeBytes - this.#unusedBytes(known, 1);
+      free.push({ ...place, bytes: Math.max(0, roomBytes) });
+      rawOverdrawnBytes += Math.max(0, -roomBytes);
     }
     const there = shardsThatFit(free, limit);
     const refusal =
@@ -217,6 +220,13 @@ export class Space {
             `only ${plural(there, 'disk')} of the ${group ? 'class' : 'pool'} can accept new data, but ${plural(k, 'is', 'are')} needed`,
           )
         : undefined;
-    return { rawFreeBytes, rawTotalBytes, usableBytes: usable(all), usableFreeBytes: usable(free), refusal };
+    return {
+      ...(rawOverdrawnBytes > 0 && { rawOverdrawnBytes }),
+      rawFreeBytes,
+      rawTotalBytes,
+      usableBytes: usable(all),
+      usableFreeBytes: usable(free),
+      refusal,
+    };
   }
 }

@@ -13,7 +13,6 @@ import { encodeDirent } from '../../../src/index/schema/dirent-row.js';
 import { decodeExtent, encodeExtent } from '../../../src/index/schema/extent-row.js';
 import { decodeInode } from '../../../src/index/schema/inode-row.js';
 import * as tables from '../../../src/index/schema/tables.js';
-import { spaceTotalsKey, sparseBlobKey } from '../../../src/index/schema/usage-rows.js';
 import { decodeCounters, encodeCounters, encodeNumber } from '../../../src/index/schema/work-rows.js';
 import { MetadataStore } from '../../../src/namespace/transactions/metadata-store.js';
 import { encodeLocation, MISSING } from '../../../src/storage/format/location-codec.js';
@@ -27,6 +26,7 @@ import { quotaCases } from './check-quota-cases.js';
 import { mirrorCases } from './check-mirror-cases.js';
 import { versionCases } from './check-version-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
+import { spaceCases } from './check-space-cases.js';
 import { classCases } from './check-class-cases.js';
 import { lockCases } from './check-lock-cases.js';
 
@@ -287,20 +287,6 @@ const cases: readonly Case[] = [
     stays: true,
   },
   {
-    code: 'space-total',
-    name: 'totals that are lost',
-    break: async (tx) => {
-      tx.delete(spaceTotalsKey(0));
-    },
-  },
-  {
-    code: 'space-usage',
-    name: 'a sparse blob that does not exist',
-    break: async (tx) => {
-      tx.put(sparseBlobKey({ storageClass: 0, rank: 3, blob: blob + 1000 }), encodeNumber(0));
-    },
-  },
-  {
     code: 'blob-unreferenced',
     name: 'a blob that nothing refers to',
     break: async (tx) => {
@@ -428,6 +414,7 @@ const cases: readonly Case[] = [
   ...quotaCases,
   ...lockCases,
   ...classCases,
+  ...spaceCases,
   ...mirrorCases,
   ...objectCases,
   ...accountCases,

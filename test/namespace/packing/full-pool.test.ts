@@ -77,6 +77,26 @@ t.test('a blob is emptied although a write splits one of its extents during the 
   await checkRows(pool.index);
 });
 
+t.test('the dead space of an unreadable blob is not promised, and every run of compact reports it', async (t) => {
+  const pool = await poolOf(t, 10);
+  const { namespace, storage } = pool;
+  await punched(pool, 'holes', [8]);
+  const freeBytes = async (): Promise<number> => (await namespace.space.capacity()).availableBytes;
+  const compact = async (): Promise<{ gainBytes: number; obstacles: string[] }> => {
+    let gainBytes = 0;
+    await namespace.repacker.measureAll(async () => undefined);
+    const { obstacles } = await namespace.repacker.repackAll(async (gain) => void (gainBytes += gain.gainBytes));
+    return { gainBytes, obstacles };
+  };
+  t.ok((await freeBytes()) > 9.4 * BLOB);
+  storage.failReads = Infinity;
+  for (let run = 0; run < 2; run++) t.match(await compact(), { gainBytes: 0, obstacles: [/cannot be read/] });
+  t.equal(await freeBytes(), 9 * BLOB);
+  storage.failReads = 0;
+  t.same((await compact()).obstacles, []);
+  t.equal(await freeBytes(), 9.5 * BLOB);
+});
+
 t.test('the emptiest blob goes first, and finding it reads no other extents', async (t) => {
   const pool = await poolOf(t, 400);
   await punched(pool, 'whole', new Array<number>(300).fill(0));

@@ -29,7 +29,7 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoName, errnoNumber, ignoreFailure, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import type { Ino } from '../../../namespace/api/namespace.js';
-import type { ObjectChangeFeed, Outdated } from '../../../namespace/api/object-store.js';
+import type { ObjectChangeFeed, Outdated } from '../../../namespace/api/object-change-feed.js';
 import { PREPARED, type OutdatedRecords } from '../session/outdated-records.js';
 import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune } from '../wire/encode.js';
 import type { Negotiated } from '../wire/negotiate.js';

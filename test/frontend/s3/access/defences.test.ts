@@ -6,7 +6,7 @@ import type { Session } from '../../../../src/frontend/s3/api/caller.js';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { Bucket, codeOf } from '../operations/fixture.js';
-import { AccessRig, allow, deny, policyOf } from './fixture.js';
+import { AccessRig, allow, deny, policyOf, sendRaw } from './fixture.js';
 
 const Key = 'a';
 const rig = await AccessRig.open(t);
@@ -89,4 +89,13 @@ t.test('read-write can set only a private ACL, as s3cmd does after a copy', asyn
     [await set({ ...wider, ACL: 'private' }), await set({ GrantRead: 'id=other', ACL: 'private' })],
     ['InvalidArgument', 'InvalidRequest'],
   );
+});
+
+t.test('HeadBucket tells the space of the pool only on request, and not to those who may just list', async (t) => {
+  const request = { method: 'HEAD', path: `/${Bucket}`, headers: { 'x-ostraka-space': '1' } };
+  const lister = await rig.user('space-lister', allow('s3:ListBucket'));
+  const manager = await rig.user('space-manager', allow(['s3:ListBucket', 's3:GetBucketPolicy']));
+  t.match(await sendRaw(lister, request), { status: 403 });
+  t.match(await sendRaw(manager, request), { status: 200, content: /x-ostraka-space/ });
+  t.notMatch((await sendRaw(manager, { ...request, headers: {} })).content, /x-ostraka-space/);
 });
