@@ -102,7 +102,7 @@ export class Calm {
     const untilMs = time.nowMs + CALM_MS;
     for (let pauseMs = 500; ; pauseMs = Math.min(2 * pauseMs, 60_000)) {
       const what = lacking();
-      if (this.#operator.failure !== undefined) throw this.#operator.failure;
+      for (const { failure } of [this.#world.watch, this.#operator]) if (failure !== undefined) throw failure;
       if (what === undefined) return;
       expect(
         time.nowMs < untilMs,
