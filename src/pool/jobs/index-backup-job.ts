@@ -170,7 +170,8 @@ export class BackupJobs {
       if (this.#refusal?.code !== 'ENOSPC') throw thrown;
     });
     // A full pool keeps room for one more backup (index-backup-room.ts).
-    if (result === undefined || (this.#refusal?.code === 'ENOSPC' && result.disks.length < this.#copiesWanted())) result = await write(true);
+    if (result === undefined || (this.#refusal?.code === 'ENOSPC' && result.disks.length < this.#copiesWanted()))
+      result = await write(true);
     await this.#expire(this.#options.settings().snapshotKeep, result.name);
     return result;
   }
