@@ -85,11 +85,11 @@ export class KeptBlobs {
   }
 
   /** Returns the view from which a backup is written. It shows all moves before the stamp, and no other. */
-  async viewForBackup(): Promise<{ readonly view: IndexView; readonly stamp: number }> {
+  async viewForBackup(): Promise<{ readonly view: IndexView; readonly stamp: number; readonly unpackedBytes: number }> {
     const { metadataStore, storage } = this.#options;
     return metadataStore.exclusively(() => {
       this.#backedUpBelow = Math.max(this.#backedUpBelow, storage.nextBlob);
-      return { view: metadataStore.index.view(true), stamp: ++this.#stamp };
+      return { view: metadataStore.index.view(true), stamp: ++this.#stamp, unpackedBytes: metadataStore.unpackedBytes };
     });
   }
 

@@ -133,13 +133,16 @@ export class PackStore {
     const parts = extents.map(({ data }) => data);
     const bytes = lengthOf(parts);
     const isReservedFor = bytes <= metadataStore.unpackedBytes && extents.every(({ from }) => from === undefined);
-    if (isReservedFor && space.blobRoomOf(storageClass) < bytes)
-      try {
-        return await writer.gatherIntoReserve(parts, storageClass);
-      } catch (thrown) {
-        if (!isErrno(thrown, 'ENOSPC')) throw thrown;
-      }
-    return writer.gather(parts, storageClass);
+    if (!isReservedFor) return writer.gather(parts, storageClass);
+    const usual = (): Promise<StoredBlob> => writer.gather(parts, storageClass);
+    const intoReserve = (): Promise<StoredBlob> => writer.gatherIntoReserve(parts, storageClass);
+    const [first, second] = space.blobRoomOf(storageClass) < bytes ? [intoReserve, usual] : [usual, intoReserve];
+    try {
+      return await first();
+    } catch (thrown) {
+      if (!isErrno(thrown, 'ENOSPC')) throw thrown;
+      return second();
+    }
   }
 
   /** Runs one step. `before` is the last piece of the previous step, and the result is the last piece of this one. */

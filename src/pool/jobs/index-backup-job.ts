@@ -80,6 +80,8 @@ export function aboutView(view: IndexView, { membership }: DiskSet, clock: Pick<
 export class BackupJobs {
   /** The stamp (kept-blobs.ts) of the newest backup of this daemon that got all its copies, or 0. */
   completeStamp = 0;
+  /** The data in the last backup that was waiting to be packed. */
+  unpackedBytes = 0;
   readonly #options: BackupJobsOptions;
   readonly #writer = new BackupWriter();
   /** The last backup of `renew`, and when the first one that it has replaced was written. */
@@ -208,7 +210,7 @@ export class BackupJobs {
 
   async #write(counted: Counted, urgent: boolean): Promise<BackupResult> {
     const { index, kept, diskSet, clock, log } = this.#options;
-    const { view, stamp } = await kept.viewForBackup();
+    const { view, stamp, unpackedBytes } = await kept.viewForBackup();
     this.#refusal = undefined;
     try {
       const about = aboutView(view, diskSet, clock);
@@ -230,6 +232,7 @@ export class BackupJobs {
       if (disks.length <= diskSet.membership.m)
         log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
       if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);
+      this.unpackedBytes = unpackedBytes;
       if (disks[0] !== undefined) this.#listed = { disk: disks[0], seconds };
       log('info', 'wrote an index backup', { name, rows: counted.rows, bytes: counted.bytes });
       return { name, position: view.position, rows: counted.rows, bytes: counted.bytes, disks: disks.map(({ directory }) => directory) };

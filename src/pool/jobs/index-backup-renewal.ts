@@ -28,7 +28,7 @@ import { IndexBackupRoom } from './index-backup-room.js';
 
 export interface RenewalOptions extends Pick<ServiceParts, 'diskSet' | 'storage' | 'tasks' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore'>;
-  readonly backups: Pick<BackupJobs, 'completeStamp' | 'renew' | 'lacksCopies'>;
+  readonly backups: Pick<BackupJobs, 'completeStamp' | 'unpackedBytes' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
   readonly index: Pick<IndexStore, 'get'>;
   readonly deadDisks?: Pick<DeadShards, 'absent' | 'hasShards'> | undefined;

@@ -11,11 +11,11 @@ import type { BackupJobs } from './index-backup-job.js';
 
 export interface IndexBackupRoomOptions extends Pick<ServiceParts, 'diskSet' | 'storage' | 'clock'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore'>;
-  readonly backups: Pick<BackupJobs, 'completeStamp'>;
+  readonly backups: Pick<BackupJobs, 'completeStamp' | 'unpackedBytes'>;
 }
 
 export class IndexBackupRoom {
-  /** The size of the newest backup, and the stamp at which it was looked up. Another listing would wake idle disks. */
+  /** The size of the newest backup without unpacked data, and the stamp at which it was looked up. Another listing would wake idle disks. */
   #newest: { readonly bytes: number; readonly stamp: number } | undefined;
 
   constructor(private readonly options: IndexBackupRoomOptions) {
@@ -31,8 +31,12 @@ export class IndexBackupRoom {
 
   /** Looks at the newest backup, unless it is known. */
   async update(): Promise<void> {
-    const stamp = this.options.backups.completeStamp;
-    if (this.#newest?.stamp !== stamp) this.#newest = { bytes: await this.#newestBytes(), stamp };
+    const { completeStamp: stamp, unpackedBytes } = this.options.backups;
+    if (this.#newest?.stamp === stamp) return;
+    const wholeBytes = await this.#newestBytes();
+    // The backup is compressed, so the unpacked data may have taken less of it. The rest has hardly shrunk then.
+    const earlierBytes = Math.min(wholeBytes, this.#newest?.bytes ?? 0);
+    this.#newest = { bytes: Math.max(wholeBytes - unpackedBytes, earlierBytes), stamp };
   }
 
   /** Returns the size of the largest among the disks' newest backups. A disk that cannot be read is passed over. */
