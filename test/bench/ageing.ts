@@ -26,6 +26,7 @@ const ROOMY = 10;
 /** The share of the capacity that is written to age the pool. It is twice the free space if that is more. */
 const AGEING_SHARE = 0.5;
 const MEASURED_SHARE = 0.25;
+const STATUS_STEPS = 16;
 
 interface Run {
   readonly workload: WorkloadName;
@@ -59,12 +60,21 @@ async function measure({ workload, fill, diskBytes, scale = 1 }: Run): Promise<s
     const capacityBytes = (await s3.status()).free_bytes;
     const options = { seed: 1, capacityBytes, fill: fill / scale, shares: { [workload]: 1 }, takesSnapshots: false, stepBytes: 4 * MiB };
     const history = new AgeingHistory(drive, options);
+    // An image keeps its size. The others delete more as the index grows.
+    const followIndex = async (): Promise<void> => {
+      const { usable_bytes: usableBytes, space } = await s3.status();
+      if (workload !== 'image') history.capacityBytes = usableBytes - (space?.other_bytes ?? 0);
+    };
+    let steps = 0;
+    const pause = async (): Promise<void> => {
+      if (++steps % STATUS_STEPS === 0) await followIndex();
+    };
     const write = async (share: number): Promise<number> => {
       const fromBytes = history.model.writtenBytes;
-      while (history.model.writtenBytes < fromBytes + (share * capacityBytes) / scale) await history.step();
+      while (history.model.writtenBytes < fromBytes + (share * capacityBytes) / scale) await pause().then(() => history.step());
       return history.model.writtenBytes - fromBytes;
     };
-    await history.begin();
+    await history.begin(pause);
     const newRate = workload === 'image' ? await readRate(pool) : undefined;
     await write(Math.max(AGEING_SHARE, 2 * (1 - fill)));
     const diskBytesBefore = await diskWrittenBytes(pool);

@@ -56,7 +56,7 @@ export class AgeingHistory implements Scene {
   async begin(pause?: () => Promise<void>): Promise<void> {
     const bytes = this.capacityBytes * this.options.fill;
     for (const { workload, share } of this.#workloads) await workload.begin(bytes * share);
-    while (this.model.usedBytes < bytes - 4 * this.stepBytes) {
+    while (this.model.usedBytes < this.capacityBytes * this.options.fill - 4 * this.stepBytes) {
       await pause?.();
       await this.#pick(this.#workloads).workload.step();
     }
