@@ -167,7 +167,7 @@ function committerOf(
     ...options,
     onPackable: (bytes, file) => {
       // The packer will need the room, and must not take it from the repacker.
-      space.stored(bytes);
+      space.awaitsPacking(bytes);
       packer.note(bytes, file);
     },
     onInline: (ino, offsets) => packer.noteExtents(ino, offsets),

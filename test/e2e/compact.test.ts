@@ -58,5 +58,5 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
   await pool.ostraka(['recover', pool.name, '--from-index-backup', 'latest', '--yes']);
   await pool.mount();
   t.ok((await readFile(pool.at('image'))).equals(content), 'the newest index backup still leads to the data (I14)');
-  t.match(await pool.ostraka(['compact', pool.name, '--watch'], { mayFail: true }), { code: 1, stderr: /discard-unknown/ });
+  t.match(await pool.ostraka(['compact', pool.name, '--watch'], { mayFail: true }), { code: 5, stderr: /discard-unknown/ });
 });

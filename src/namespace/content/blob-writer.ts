@@ -71,10 +71,11 @@ export class BlobWriter {
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOSPC')) throw thrown;
         // The disks have refused the blob, whatever the last measurement says.
-        const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
-        const hasGained = await this.#space.reclaim({ bytes, storageClass });
+        const roomBytes = this.#space.blobRoomOf(storageClass);
+        const hasGained = await this.#space.reclaim({ bytes: Math.max(data.length, roomBytes + 1), storageClass });
         // Another writer's work may have made the room.
-        if (!hasGained && this.#space.blobRoomOf(storageClass) < bytes) throw thrown;
+        const fitsNow = roomBytes < data.length && this.#space.blobRoomOf(storageClass) >= data.length;
+        if (!hasGained && !fitsNow) throw thrown;
       }
   }
 

@@ -77,6 +77,7 @@ export class Space {
   /** The free space of the class that has the most. */
   #mostFreeBytes = 0;
   #storedBytes = 0;
+  #unpackedBytes = 0;
   #askedMs = -Infinity;
   #asking: Promise<void> | undefined;
   /** Concurrent callers share one run of a reclaimer. */
@@ -90,7 +91,12 @@ export class Space {
     this.#clock = clock;
   }
 
-  /** Records the size of a stored blob, or of data that waits in the index to be packed. */
+  /** Records data that waits in the index to be packed. It counts as used until the next measurement. */
+  awaitsPacking(bytes: number): void {
+    this.#unpackedBytes += bytes;
+  }
+
+  /** Records the size of a stored blob. */
   stored(bytes: number): void {
     this.#storedBytes += bytes;
   }
@@ -239,7 +245,7 @@ export class Space {
     // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
     // space.
     while (this.#asking !== undefined) await this.#asking;
-    const before = [...this.#capacities.keys()].map((number) => ({ number, bytes: this.#knownFreeBytes(number) }));
+    const before = [...this.#capacities.keys()].map((number) => ({ number, bytes: this.#knownFreeBytes(number) + this.#unpackedBytes }));
     await this.refresh(true);
     return before.some(({ number, bytes }) => this.#knownFreeBytes(number) > bytes);
   }
@@ -247,12 +253,14 @@ export class Space {
   async #ask(uncached: boolean): Promise<void> {
     this.#askedMs = this.#clock.monotonicMs();
     const before = this.#storedBytes;
+    const unpackedBytes = this.#unpackedBytes;
     const [standard] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
     const capacities = new Map([[0, standard]]);
     for (const { number } of this.#classes.all().slice(1)) capacities.set(number, await this.#storage.capacity(false, number));
     this.#capacities = capacities;
     this.#mostFreeBytes = Math.max(...[...capacities.values()].map(({ usableFreeBytes }) => usableFreeBytes));
     this.#storedBytes -= before;
+    this.#unpackedBytes -= unpackedBytes;
   }
 
   /**
@@ -284,6 +292,10 @@ export class Space {
 
   /** Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as used. */
   blobRoomOf(storageClass: number | undefined): number {
-    return (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) - this.#storedBytes;
+    return (
+      (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) -
+      this.#storedBytes -
+      this.#unpackedBytes
+    );
   }
 }
