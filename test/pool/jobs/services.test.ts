@@ -55,7 +55,7 @@ async function running(test: Tap, strandedPossible: boolean): Promise<Running> {
       clock,
       log,
     }),
-    backups: { completeStamp: 0, renew: unused, lacksCopies: () => Promise.resolve(false) },
+    backups: { completeStamp: 0, unpackedBytes: 0, renew: unused, lacksCopies: () => Promise.resolve(false) },
     external: undefined,
     settings: () => ({ dedup: false }),
     clock,
