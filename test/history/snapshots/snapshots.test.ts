@@ -156,7 +156,9 @@ void t.test('packing and appending save no data', async (test) => {
 void t.test('a reader that has cached extents follows a repack, and fails once the snapshot is deleted', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const [content, others] = [pattern(2000, 1), ['a', 'b', 'c', 'd']];
+  const content = pattern(2000, 1);
+  // A smaller pack would take no more space than the file alone.
+  const others = Array.from({ length: 24 }, (_, number) => `other ${number}`);
   const ino = await writeFile(namespace, ROOT, 'file', content);
   for (const name of others) await writeFile(namespace, ROOT, name, pattern(2000, 2));
   await namespace.packer.packAll();
