@@ -355,8 +355,8 @@ class BlobStorage implements Storage {
     return new Map(roomy.map(({ disk, freeBytes }) => [disk, freeBytes]));
   }
 
-  indexRoomBytes(): Promise<number> {
-    return this.#run(() => this.#voterSpace.roomBytes());
+  indexRoomBytes(freedBytes = 0): Promise<number> {
+    return this.#run(() => this.#voterSpace.roomBytes(freedBytes));
   }
 
   async close(): Promise<void> {

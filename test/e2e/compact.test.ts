@@ -1,7 +1,7 @@
 /** Tests what an operator sees of the space of overwritten data, and that `ostraka compact` frees it without harming the index backup. */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
-import { open, readFile, rm, writeFile } from 'node:fs/promises';
+import { open, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { KiB, MiB } from '../../src/base/limits.js';
@@ -59,4 +59,16 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
   await pool.mount();
   t.ok((await readFile(pool.at('image'))).equals(content), 'the newest index backup still leads to the data (I14)');
   t.match(await pool.ostraka(['compact', pool.name, '--watch'], { mayFail: true }), { code: 5, stderr: /discard-unknown/ });
+});
+
+t.test('an index backup gets all its copies on disks that have only their reserve left', async (t) => {
+  const pool = await TestPool.create(t, { disks: 3, loopBytes: 100 * MiB });
+  await pool.mount();
+  await writeFile(pool.at('file'), randomBytes(MiB));
+  await pool.ostraka(['sync', pool.name]);
+  for (const disk of pool.disks) {
+    const { bavail, blocks, bsize } = await statfs(disk);
+    await writeFile(join(disk, 'filler'), Buffer.alloc(Math.floor(bavail - blocks / 10) * bsize), { flush: true });
+  }
+  t.match(await pool.json(['index', 'backup', pool.name]), { disks: { length: 2 } });
 });

@@ -334,8 +334,8 @@ export class MemoryStorage implements Storage {
     return new Map();
   }
 
-  async indexRoomBytes(): Promise<number> {
-    return this.indexRoom;
+  async indexRoomBytes(freedBytes = 0): Promise<number> {
+    return this.indexRoom + freedBytes;
   }
 
   async close(): Promise<void> {

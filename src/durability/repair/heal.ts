@@ -16,6 +16,7 @@ import type { Location } from '../../base/data/location.js';
 import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
+import { takesWrites } from '../../disk/disk-set.js';
 import { locationOf } from '../../namespace/packing/blob-users.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
@@ -270,7 +271,7 @@ export class Heal implements JobKind {
       );
     if (outBlobs > 0) reasons.push(`${blobsHave(outBlobs)} shards on offline disks`);
     const hasGroups = this.#options.namespace.metadataStore.classes.all().some(({ group }) => group !== '');
-    const lacksDisks = this.#options.disks.members().some(({ member, disk }) => member.role === 'data' && disk === undefined);
+    const lacksDisks = this.#options.disks.members().some((each) => each.member.role === 'data' && !takesWrites(each));
     const addDisk = `add a disk${hasGroups ? ' to their group' : ''}`;
     const onlineRemedy = unreadableBlobs > 0 ? 'see "ostraka lost list"' : `free some space, or ${addDisk}`;
     const remedy = lacksDisks ? `reconnect or replace the missing disks, or ${addDisk}` : onlineRemedy;

@@ -11,10 +11,12 @@ import { COMPACT_JOB_SEGMENTS_MAX } from '../limits.js';
 import { isUndecided } from '../../index/schema/pool-rows.js';
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkRate, Pace } from '../jobs/pace.js';
+import type { Compactor } from './compaction.js';
 
 export interface CompactOptions {
   readonly namespace: Pick<PoolNamespace, 'repacker' | 'space' | 'activity' | 'metadataStore'>;
   readonly clock: Clock;
+  readonly compactor: Pick<Compactor, 'deadBytes' | 'emptyOneSegment'>;
   readonly renewal: { readonly failure: OperatingError | undefined };
 }
 
@@ -41,7 +43,7 @@ export class Compact implements JobKind {
 
   /** See `JobKind.run`. @throws JobUnfinished with its CompactResult if something has kept space from being reclaimed */
   async run(context: JobContext): Promise<CompactResult> {
-    const { namespace, clock, renewal } = this.options;
+    const { namespace, clock, compactor, renewal } = this.options;
     const { repacker, space, metadataStore } = namespace;
     const { progress } = context;
     if (await isUndecided(metadataStore.index))
@@ -54,6 +56,7 @@ export class Compact implements JobKind {
     progress.message = 'measuring the blobs';
     await repacker.measureAll(pause);
     const before = await space.reclaimableOf(undefined);
+    const deadBytesBefore = space.userBytesOf(compactor.deadBytes);
     progress.message = null;
     progress.totalBytes = progress.doneBytes + before.sparseBytes;
     let gainedBytes = 0;
@@ -67,25 +70,30 @@ export class Compact implements JobKind {
       await pace.after(0, bytes, () => context.wanted(), context);
       await pause();
     });
-    await this.#compactSegments(pause);
+    obstacles.push(...(await this.#compactSegments(pause)));
     progress.totalBytes = progress.doneBytes;
     const left = await space.reclaimableOf(undefined);
     if (left.keptBytes > 0 && renewal.failure !== undefined) obstacles.push(`the index backup has failed: ${renewal.failure.message}`);
-    const freedBytes = Math.max(0, gainedBytes + before.keptBytes - left.keptBytes);
+    const deadBytes = space.userBytesOf(compactor.deadBytes);
+    const freedBytes = Math.max(0, gainedBytes + (before.keptBytes - left.keptBytes) + (deadBytesBefore - deadBytes));
     const unreadableBytes = space.userBytesOf([...space.unreadableDiskBytes.values()].reduce((sum, bytes) => sum + bytes, 0));
-    const result = { freedBytes, copiedBytes, blobs, leftBytes: left.sparseBytes + left.keptBytes + unreadableBytes };
+    const result = { freedBytes, copiedBytes, blobs, leftBytes: left.sparseBytes + left.keptBytes + deadBytes + unreadableBytes };
     if (obstacles.length > 0)
       throw new JobUnfinished(`${formatBytes(result.leftBytes)} could not be reclaimed: ${obstacles.join('; ')}`, result);
     return result;
   }
 
-  /** Where holes cannot be punched, a freed blob keeps its space until its segments are compacted. */
-  async #compactSegments(pause: () => Promise<void>): Promise<void> {
-    const { space } = this.options.namespace;
+  /** Where holes cannot be punched, a freed blob keeps its space until its segments are compacted. Returns why some could not be. */
+  async #compactSegments(pause: () => Promise<void>): Promise<string[]> {
+    const { namespace, compactor } = this.options;
     // Concurrent writes may add dead space as fast as it is freed.
     for (let segments = 0; segments < COMPACT_JOB_SEGMENTS_MAX; segments++) {
-      if (!(await space.segmentReclaimer())) return;
+      const failures: string[] = [];
+      const isEmptied = await compactor.emptyOneSegment((reason) => failures.push(reason));
+      if (!isEmptied) return failures.slice(0, 1);
+      await namespace.space.freeDeleted();
       await pause();
     }
+    return [];
   }
 }

@@ -122,24 +122,41 @@ export class Compactor {
     return local.filter(({ member }) => member.role === 'data' && member.state === 'active').map(({ member }) => member.number);
   }
 
+  /** The space on the disks that freed records still take, in the segments that have been surveyed. */
+  get deadBytes(): number {
+    const segments = this.#disks.flatMap((disk) => this.#options.storage.segments(disk));
+    return segments.reduce((sum, { deadBytes }) => sum + deadBytes, 0);
+  }
+
   /**
    * Empties one segment with dead space at full speed, on the fullest disk that has one. Resolves with false if nothing could be moved.
    * The space is free once the collector has run.
+   * @param onFailure is called for each segment or disk that is passed over because of an error
    */
-  async emptyOneSegment(): Promise<boolean> {
+  async emptyOneSegment(onFailure?: (reason: string) => void): Promise<boolean> {
     const { storage, log } = this.#options;
     const roomBytes = storage.roomBytes();
-    for (const disk of this.#disks.sort((a, b) => (roomBytes.get(a) ?? 0) - (roomBytes.get(b) ?? 0)))
-      try {
-        await storage.survey(disk, COMPACT_SURVEYS_MAX);
-        for (const segment of withDeadSpace(storage.segments(disk))) {
-          const report = { segments: 0, records: 0, bytes: 0 };
-          if (!this.#isLeft(segment)) await this.#lock.enqueue(() => this.#empty(segment, report, true));
-          if (report.records > 0) return true;
+    const fullestFirst = this.#disks.sort((a, b) => (roomBytes.get(a) ?? 0) - (roomBytes.get(b) ?? 0));
+    for (const disk of fullestFirst) {
+      const fail = (thrown: unknown): void => {
+        const reason = `a segment could not be compacted: ${asOperatingError(thrown).message}`;
+        log('warn', reason, { disk });
+        onFailure?.(reason);
+      };
+      await storage.survey(disk, COMPACT_SURVEYS_MAX).catch(fail);
+      for (const segment of withDeadSpace(storage.segments(disk))) {
+        if (this.#isLeft(segment)) continue;
+        const report = { segments: 0, records: 0, bytes: 0 };
+        try {
+          await this.#lock.enqueue(() => this.#empty(segment, report, true));
+        } catch (thrown) {
+          fail(thrown);
+          // The later segments hold more, so they would not fit either.
+          if (isErrno(thrown, 'ENOSPC')) break;
         }
-      } catch (thrown) {
-        log('warn', `a segment could not be compacted: ${asOperatingError(thrown).message}`, { disk });
+        if (report.records > 0) return true;
       }
+    }
     return false;
   }
 
@@ -166,10 +183,18 @@ export class Compactor {
     await storage.survey(disk, COMPACT_SURVEYS_MAX);
     const segments = storage.segments(disk);
     this.#forgetGone(disk, segments);
+    let unreadable: unknown;
     for (const segment of new Set([...worthEmptying(segments), ...this.#neededFor(disk, segments)])) {
-      if (this.#task?.stopped === true || report.bytes >= COMPACT_BYTES_MAX) return;
-      if (!this.#isLeft(segment)) await this.#lock.enqueue(() => this.#empty(segment, report, false));
+      if (this.#task?.stopped === true || report.bytes >= COMPACT_BYTES_MAX) break;
+      try {
+        if (!this.#isLeft(segment)) await this.#lock.enqueue(() => this.#empty(segment, report, false));
+      } catch (thrown) {
+        // A lost blob must not hold up the other segments.
+        if (!isErrno(thrown, 'EIO')) throw thrown;
+        unreadable ??= thrown;
+      }
     }
+    if (unreadable !== undefined) throw asOperatingError(unreadable);
   }
 
   /** @param isUrgent a write waits, so the whole segment is emptied without a pause */

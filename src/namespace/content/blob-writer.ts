@@ -45,7 +45,7 @@ export class BlobWriter {
     return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false)));
   }
 
-  /** Works like `gather`, for the repacker. It takes no slot and waits for no space, because the writers in the slots may wait for it. */
+  /** Works like `gather`, for the repacker and the packer. It waits for no slot and no space, because the other writers may wait for it. */
   gatherIntoReserve(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
     return this.#joined(parts, (data) => this.#storeOnce(data, false, { ...this.#storage.profileOf(storageClass), usesReserve: true }));
   }

@@ -31,6 +31,12 @@ export class IndexSpace {
     return this.#measuredBytes <= 0;
   }
 
+  /** Like `exhausted`, but false if the index will have room once this much space is freed on the data disks. */
+  async isExhaustedAfter(freedDiskBytes: number): Promise<boolean> {
+    if (!this.exhausted || freedDiskBytes === 0) return this.exhausted;
+    return (await this.#storage.indexRoomBytes(freedDiskBytes)) <= 0;
+  }
+
   /** True if there is room even after the backlog has reached the disks. */
   get available(): boolean {
     return this.#measuredBytes > GROWTH_FACTOR * (this.#index.appendedBytes - this.#appliedBytes);

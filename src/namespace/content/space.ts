@@ -108,9 +108,10 @@ export class Space {
     const { group } = this.#classes.get(storageClass);
     // Only a part of another group's blobs may lie on these disks, and an undecided recovery frees no older blob (I14).
     const totals = await this.#sumOf((other) => group === '' || other.group === group);
-    // On small disks, a batch of the repacker takes the index's room until its old blobs are released.
-    if (this.#indexSpace.exhausted && totals.keptDiskBytes === 0) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
     const isReclaimable = capacity.refusal === undefined && !(await isUndecided(this.#index));
+    // On small disks, a batch of the repacker takes the index's room until its old blobs are released.
+    const isIndexFull = await this.#indexSpace.isExhaustedAfter(isReclaimable ? totals.keptDiskBytes : 0);
+    if (isIndexFull) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
     const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
     const reclaimableBytes = isReclaimable ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass) : 0;
     const { usableBytes, usableFreeBytes } = capacity;

@@ -68,6 +68,9 @@ export class Repacker {
   #batch = { gainBytes: 0, ms: 0 };
   #releaseMs = 0;
   #restUntilMs = -Infinity;
+  #countedMs = -Infinity;
+  /** Why the last blob that was left out could not be read. */
+  #unreadableReason = '';
   #sharedMeasuredMs: number;
 
   constructor(options: RepackerOptions) {
@@ -123,10 +126,14 @@ export class Repacker {
       );
     }
     await this.#release();
+    // Another run may have met an unreadable blob first.
+    await this.#countUnreadable();
+    if (space.unreadableDiskBytes.size > 0) run.obstacles.add(this.#unreadableReason);
     return { blobs: run.blobs, obstacles: [...run.obstacles] };
   }
 
   async #countUnreadable(): Promise<void> {
+    this.#countedMs = this.#options.clock.monotonicMs();
     this.#options.space.unreadableDiskBytes = await this.#sparse.unreadableDiskBytes();
   }
 
@@ -144,7 +151,7 @@ export class Repacker {
   async #keepFree(): Promise<void> {
     const { space, storage, clock } = this.#options;
     if (clock.monotonicMs() < this.#restUntilMs) return;
-    await this.#countUnreadable();
+    if (clock.monotonicMs() - this.#countedMs >= RECLAIM_REST_MS) await this.#countUnreadable();
     const run = new Run();
     for (const storageClass of await space.sparseClasses()) {
       if (!storage.storesInFullAs(storageClass)) continue;
@@ -276,7 +283,7 @@ export class Repacker {
       throw asOperatingError(thrown);
     }
     const { unreadable, unreadableBlobs, blobBytes } = rewritten;
-    if (unreadable !== undefined && run.obstacles.size === 0) run.obstacles.add(unreadable);
+    if (unreadable !== undefined) this.#unreadableReason = unreadable;
     for (const blob of unreadableBlobs) this.#sparse.skip(blob);
     run.unreadableBlobs += unreadableBlobs.length;
     run.blobs += sources.length - unreadableBlobs.length;

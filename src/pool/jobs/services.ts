@@ -152,7 +152,7 @@ export class Services {
     this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata, options.clock));
     jobs.register(new Dedup({ ...movers, renewal: this.renewal, collector: this.#collector, onDamage: (damage) => this.damaged(damage) }));
-    jobs.register(new Compact({ ...options, renewal: this.renewal }));
+    jobs.register(new Compact({ ...options, compactor: this.#compactor, renewal: this.renewal }));
     this.#dedup = new DedupStarter({ ...options, tasks });
     diskSet.onChange((_, disk) => {
       // Records that were freed while a disk was offline are still on it.

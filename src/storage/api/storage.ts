@@ -190,7 +190,7 @@ export interface Storage {
    * @throws OperatingError EIO if fewer than k shards are good in a frame of the range, or the blob cannot be decoded
    */
   read(location: Location, offset: number, out: Uint8Array): Promise<void>;
-  /** Checks that at least k shards are present and intact. Recovery uses this. */
+  /** Checks that at least k shards are present and intact. */
   verify(location: Location): Promise<boolean>;
   /**
    * Returns true if all of the blob can be read now. That may be so with more than m damaged shards, if each frame is good in k of them.
@@ -337,8 +337,11 @@ export interface Storage {
   reserveForIndexBackup(bytes: () => number): void;
   /** Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`. */
   roomBytes(): ReadonlyMap<DiskNumber, number>;
-  /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
-  indexRoomBytes(): Promise<number>;
+  /**
+   * Returns the bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. It measures now.
+   * @param freedBytes counts as free, in equal shares on the data disks
+   */
+  indexRoomBytes(freedBytes?: number): Promise<number>;
   close(): Promise<void>;
 }
 

@@ -53,11 +53,15 @@ export class VoterSpace {
   }
 
   /** See `Storage.indexRoomBytes`. A disk that answers late counts with its previous answer. */
-  async roomBytes(): Promise<number> {
-    const all = this.#diskSet.members().filter(({ member }) => member.voter);
-    const voters = all.flatMap((each) =>
-      each.disk !== undefined && takesWrites(each) ? [{ disk: each.disk, reservedBytes: each.reservedBytes }] : [],
-    );
+  async roomBytes(freedBytes: number): Promise<number> {
+    const members = this.#diskSet.members();
+    const dataDisks = members.filter(({ member }) => member.role === 'data').length;
+    const all = members.filter(({ member }) => member.voter);
+    const voters = all.flatMap((each) => {
+      if (each.disk === undefined || !takesWrites(each)) return [];
+      const gainedBytes = each.member.role === 'data' ? Math.floor(freedBytes / dataDisks) : 0;
+      return [{ disk: each.disk, extraBytes: each.reservedBytes + gainedBytes }];
+    });
     await new Promise<void>((resolve) => {
       const cancel = this.#clock.after(CAPACITY_TIMEOUT_MS, resolve);
       void Promise.all(voters.map(({ disk }) => this.#measureOnce(disk))).then(() => {
@@ -65,13 +69,13 @@ export class VoterSpace {
         resolve();
       });
     });
-    const rooms = voters.map(({ disk, reservedBytes }) => {
+    const rooms = voters.map(({ disk, extraBytes }) => {
       const measured = this.#measured.get(disk);
       if (measured === undefined) return Number.MAX_SAFE_INTEGER;
       const { freeBytes, marginBytes, fileSystem } = measured;
       const sharers =
         fileSystem === undefined ? 1 : voters.filter((each) => this.#measured.get(each.disk)?.fileSystem === fileSystem).length;
-      const room = Math.floor(freeBytes / sharers) + reservedBytes - marginBytes;
+      const room = Math.floor(freeBytes / sharers) + extraBytes - marginBytes;
       return room < marginBytes * MARGIN_SLACK ? 0 : room;
     });
     // A few full voters do not stop the pool. With too few voters the log refuses changes itself, and gives the right reason.

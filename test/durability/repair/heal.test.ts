@@ -181,6 +181,7 @@ t.test('a rebuild that fails leaves the blob for the next heal', async (test) =>
   };
   const { message, result } = await unfinished(rig.heal().run(new TestContext()));
   test.match(message, /no room/);
+  test.match(message, /free some space, or add a disk/, 'no disk is missing');
   test.equal(result.endangeredBlobs, blobs.length);
   rig.storage.rebuild = rebuild;
   test.match(await rig.heal().run(new TestContext()), { whole: true, healedBlobs: blobs.length });

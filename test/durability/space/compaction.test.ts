@@ -1,9 +1,15 @@
 /** Tests that compaction frees the space of many deleted small files, keeps the remaining files intact and touches nothing else. */
 import t from 'tap';
-import { must } from '../../../src/base/assert.js';
-import { MiB } from '../../../src/base/limits.js';
+import { assert, must } from '../../../src/base/assert.js';
+import { systemClock } from '../../../src/base/async/clock.js';
+import { OperatingError } from '../../../src/base/errors.js';
+import { KiB, MiB } from '../../../src/base/limits.js';
+import { JobUnfinished } from '../../../src/durability/jobs/job.js';
+import { Compact, type CompactResult } from '../../../src/durability/space/compact.js';
 import { Compactor, worthEmptying } from '../../../src/durability/space/compaction.js';
+import { samePlaces } from '../../../src/storage/format/location-codec.js';
 import { parseSegmentName } from '../../../src/storage/format/segment-format.js';
+import type { Test } from '../../namespace/fixture.js';
 import { TestContext } from '../job-context.js';
 import { DurabilityRig } from '../rig.js';
 
@@ -88,6 +94,49 @@ t.test('disks that can free only whole files: what was deleted right before a st
     used.every((bytes) => bytes < 8 * MiB),
     `${used.join()} bytes for 4 MiB`,
   );
+  test.same(await rig.differing(), []);
+});
+
+/** Returns a pool without hole punching in which a tenth of the files is left, and whose first file cannot be moved until it is mended. */
+async function withStuckSegment(test: Test): Promise<{ rig: DurabilityRig; mend: () => void }> {
+  const rig = await DurabilityRig.create(test, { disks: 3, k: 2, m: 1, segmentBytesMax: 2 * MiB });
+  for (const disk of [1, 2, 3]) rig.pool.backend.medium(disk).wholeFiles = true;
+  for (let file = 0; file < 40; file++) await rig.write(`f${file}`, 400 * KiB);
+  await givenBack(rig);
+  for (let file = 0; file < 40; file++) if (file % 10 !== 0) await rig.remove(`f${file}`);
+  await givenBack(rig);
+  const [stuck] = (await rig.locations()).keys();
+  const rebuild = rig.storage.rebuild.bind(rig.storage);
+  rig.storage.rebuild = async (location, shards, options) => {
+    if (location.blob === stuck) throw new OperatingError('EIO', 'too few good shards');
+    return rebuild(location, shards, options);
+  };
+  const mend = (): void => {
+    rig.storage.rebuild = rebuild;
+  };
+  return { rig, mend };
+}
+
+t.test('a blob that cannot be moved does not hold up the other segments', async (test) => {
+  const { rig } = await withStuckSegment(test);
+  const before = await rig.locations();
+  await test.rejects(new Compactor(rig.options).compact(), /too few good shards/);
+  const moved = [...(await rig.locations()).values()].filter((now) => !samePlaces(now, must(before.get(now.blob), 'the blob')));
+  test.ok(moved.length >= 2, `${moved.length} blobs have moved`);
+});
+
+t.test('compact reports the segments that it has freed, and fails while one is left', async (test) => {
+  const { rig, mend } = await withStuckSegment(test);
+  rig.namespace.space.reclaimer = () => givenBack(rig).then(() => true);
+  const compactor = new Compactor(rig.options);
+  const compact = new Compact({ namespace: rig.namespace, clock: systemClock, compactor, renewal: { failure: undefined } });
+  const failure = await compact.run(new TestContext()).catch((thrown: unknown) => thrown);
+  assert(failure instanceof JobUnfinished, 'the job is unfinished');
+  test.match(failure.message, /could not be reclaimed: a segment could not be compacted: too few good shards/);
+  const { freedBytes, leftBytes } = failure.result as CompactResult;
+  test.ok(freedBytes > 4 * MiB && leftBytes > 2 * MiB, `${freedBytes} bytes are freed, and ${leftBytes} are left`);
+  mend();
+  test.match(await compact.run(new TestContext()), { leftBytes: 0 });
   test.same(await rig.differing(), []);
 });
 

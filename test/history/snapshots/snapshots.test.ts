@@ -263,6 +263,16 @@ void t.test('the space that each snapshot holds is what its deletion frees, also
   test.equal(storage.usedBytes, 3 * 64 * KiB);
 });
 
+void t.test('deleting a snapshot frees the overwritten part of a blob', async (test) => {
+  const pool = await openPool(test, { storage: new MemoryStorage(512 * KiB) });
+  const { snapshots } = pool.namespace;
+  const ino = await writeFile(pool.namespace, ROOT, 'image', pattern(512 * KiB, 1));
+  const snapshot = await snapshots.create('before');
+  await write(pool, ino, [[128 * KiB, pattern(128 * KiB, 2)]]);
+  await pool.namespace.repacker.measureAll(async () => undefined);
+  test.equal(await snapshots.freedBytes(snapshot), 128 * KiB);
+});
+
 void t.test('names, holds and slots', async (test) => {
   let aheadSeconds = 0;
   const clock = { ...systemClock, now: () => ({ seconds: systemClock.now().seconds + aheadSeconds, nanoseconds: 0 }) };

@@ -91,6 +91,8 @@ t.test('the dead space of an unreadable blob is not promised, and every run of c
   t.ok((await freeBytes()) > 9.4 * BLOB);
   storage.failReads = Infinity;
   for (let run = 0; run < 2; run++) t.match(await compact(), { gainBytes: 0, obstacles: [/cannot be read/] });
+  const later = await namespace.repacker.repackAll(async () => undefined);
+  t.match(later.obstacles, [/cannot be read/], 'also if another run has met the blob first');
   t.equal(await freeBytes(), 9 * BLOB);
   storage.failReads = 0;
   t.same((await compact()).obstacles, []);
@@ -137,4 +139,37 @@ t.test('with disks offline, blobs are repacked only for a write that needs their
   const ino = await writeFile(namespace, ROOT, 'new', pattern(2 * BLOB, 2));
   t.ok((await contentOf(namespace, ino)).equals(pattern(2 * BLOB, 2)));
   await checkRows(pool.index);
+});
+
+t.test('df counts the blobs that are kept for an index backup only if their release gives the index room', async (t) => {
+  const pool = await poolOf(t, 10);
+  const { namespace, storage } = pool;
+  await punched(pool, 'holes', [8]);
+  const { view } = await namespace.kept.viewForBackup();
+  view.close();
+  await namespace.repacker.repackAll(async () => undefined);
+  const { keptDiskBytes } = await namespace.space.totalsOf();
+  t.ok(keptDiskBytes > BLOB, 'the old blob is kept');
+  const freeBytesWith = async (indexRoom: number): Promise<number> => {
+    storage.indexRoom = indexRoom;
+    await namespace.space.refresh(true);
+    return (await namespace.space.capacity()).availableBytes;
+  };
+  t.ok((await freeBytesWith(-keptDiskBytes / 2)) > 9 * BLOB);
+  t.equal(await freeBytesWith(-keptDiskBytes), 0);
+});
+
+t.test('df does not count the reclaimable space that must first refill the reserve', async (t) => {
+  const pool = await poolOf(t, 10);
+  const { namespace, storage } = pool;
+  await punched(pool, 'holes', [8]);
+  const capacity = await storage.capacity();
+  const { sparseDiskBytes } = await namespace.space.totalsOf();
+  const freeBytesWith = async (rawOverdrawnBytes: number): Promise<number> => {
+    storage.capacity = async () => ({ ...capacity, usableFreeBytes: 0, rawOverdrawnBytes });
+    await namespace.space.refresh(true);
+    return (await namespace.space.capacity()).availableBytes;
+  };
+  t.ok((await freeBytesWith(0)) > 0.4 * BLOB);
+  t.equal(await freeBytesWith(sparseDiskBytes), 0);
 });

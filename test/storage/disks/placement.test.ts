@@ -187,3 +187,19 @@ void t.test('directories that share a file system share its space', async (t) =>
   t.equal(shared.rawTotalBytes * 6, alone.rawTotalBytes);
   t.ok(Math.abs(shared.usableBytes * 6 - alone.usableBytes) < MiB);
 });
+
+void t.test('space that is freed on the data disks refills their reserve, and helps the index only if they vote', async (t) => {
+  const rig = await simulatedRig({ disks: 6, k: 2, m: 1, capacityBytes: 64 * MiB });
+  t.equal((await rig.storage.capacity()).rawOverdrawnBytes, undefined);
+  for (const { disk } of rig.diskSet.members()) must(disk, 'in').capacity = async () => ({ totalBytes: 64 * MiB, freeBytes: 2 * MiB });
+  const { rawOverdrawnBytes = 0 } = await rig.storage.capacity(true);
+  t.ok(rawOverdrawnBytes >= 6 * (reserveBytes(64 * MiB) - 2 * MiB), `${rawOverdrawnBytes} bytes`);
+  t.equal(await rig.storage.indexRoomBytes(6 * MiB), 0);
+  t.equal(await rig.storage.indexRoomBytes(60 * MiB), 8 * MiB, 'each voter keeps a margin of 4 MiB');
+  const { membership } = rig.diskSet;
+  const members = membership.members.map((member) =>
+    member.number > 3 ? { ...member, voter: false } : { ...member, role: 'witness' as const },
+  );
+  rig.diskSet.membership = { ...membership, members };
+  t.equal(await rig.storage.indexRoomBytes(60 * MiB), 0);
+});
