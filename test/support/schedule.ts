@@ -33,7 +33,7 @@ export const QUICK_SECONDS_MAX = 2350;
 export const SHARE_SECONDS_MAX = 3600;
 export const SHARES = 60;
 /** The other everyday runs and FREQUENT_LONG are in one of this many shares. The number divides SHARES. */
-export const FREQUENT_PERIOD = 5;
+export const FREQUENT_PERIOD = 6;
 /** These long files guard against loss of data. */
 const FREQUENT_LONG = /^long\/(operations\/upgrade|cluster\/short|faults\/(kill|replace-and-lose|power-cut))$/;
 /** Files are also essential if src/README.md names them or if they read golden files. `storage/simulated` runs the suite of I1. */
