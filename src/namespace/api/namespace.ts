@@ -140,6 +140,14 @@ export interface StaleFile {
   byteAt(offset: number): Promise<number | undefined>;
   /** Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost. */
   lacks(start: number, end: number): boolean;
+  /**
+   * Checks that a write through this handle may leave zeros in a range that the file `lacks`. It may once it has known of the error for some
+   * time, as a logger that carries on has.
+   * @throws OperatingError ENOSPC or EDQUOT if that caused the loss, or else EIO
+   */
+  checkPadding(handle: Handle): void;
+  /** The largest size that the kernel may have. */
+  readonly kernelEnd: number;
   /** Returns the names of the file, or none if it is open. That may take a search of all directories. */
   namesIfClosed(): Promise<EntryName[]>;
 }

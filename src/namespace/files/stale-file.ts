@@ -1,6 +1,7 @@
 /** Describes a file with a stale size (../write/stale-sizes.ts) to the front end, which keeps readers from the lost bytes. */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { Ino, StaleFile } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
@@ -24,6 +25,11 @@ export function staleFileOf(ino: Ino, { index, clock, activeInodes, writeBack, r
   return {
     uncutSize: file !== undefined && staleSizes.hasLostTruncation(file.active) ? file.active.size : undefined,
     lacks: (start, end) => file !== undefined && staleSizes.lacks(file.active, start, end),
+    checkPadding(handle) {
+      const writer = file?.active.handles.find((each) => each.handle === handle);
+      staleSizes.checkPadding(writer ?? refuse('EBADF', `handle ${handle} is not open on inode ${ino}`));
+    },
+    kernelEnd: staleSizes.kernelEnd(ino),
     async byteAt(offset) {
       if (file === undefined) return undefined;
       const content = await reader.read(file, offset, 1);

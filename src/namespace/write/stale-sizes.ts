@@ -7,17 +7,16 @@
  * - If the lost write-back grew the file, a commit past the stored end must supply all the missing bytes.
  * - Once every writer has known of the error for CONTINUE_AFTER_MS, a commit may leave a hole there instead.
  * - If the lost write-back truncated the file, a commit must truncate at least as far.
- * - The zeros with which the kernel pads a page do not supply missing bytes.
  * - The rules end when the bytes were supplied, the file was truncated, or the kernel has forgotten the inode.
  *
  * The hole is allowed for logs, which continue after any error. A program that gives up must not leave one: it may still flush its buffers
  * on close, and a download that resumes later trusts the file's size and would never notice the zeros.
  *
- * Readers must not get those zeros either, so the front end asks `lacks` before it answers them.
+ * Readers must not get those zeros either, so the front end asks `lacks` before it answers them. Nor may the kernel pad a page with
+ * them for a write to a part of it, because that page would seem to supply the missing bytes. The front end asks `checkPadding` first.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { KiB } from '../../base/limits.js';
 import { NO_PLACE } from '../../base/data/slot-table.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { Ino } from '../api/namespace.js';
@@ -27,8 +26,6 @@ import type { Unsaved } from '../inodes/unsaved.js';
 
 /** A writer that continues this long after an error does so deliberately. By then the kernel has also sent all earlier writes. */
 const CONTINUE_AFTER_MS = 30_000;
-/** The largest page size of a kernel. */
-const PAGE_BYTES_MAX = 64 * KiB;
 
 interface StaleSize {
   /** The offset at which the lost write-back truncated the file, or Infinity. */
@@ -45,8 +42,6 @@ interface StaleSize {
 
 export class StaleSizes {
   readonly #lost = new Map<Ino, StaleSize>();
-  /** The write buffers that have only the kernel's padding in place of the lost bytes. */
-  readonly #padded = new WeakSet<WriteBuffer>();
   readonly #unsaved: Unsaved;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
 
@@ -89,17 +84,19 @@ export class StaleSizes {
     else this.#set(active.ino, lost.cutOffset, lost.end, Math.min(lost.end, size));
   }
 
-  /**
-   * Examines pages from the kernel's cache. If the lost range lies within one page, an append after it arrives with that whole page, and
-   * so seems to supply the range.
-   */
-  wrotePages({ ino, row }: ActiveInode, writeBuffer: WriteBuffer, offset: number, data: Uint8Array): void {
-    const kernelEnd = this.#lost.get(ino)?.kernelEnd;
-    if (kernelEnd === undefined || kernelEnd <= row.size || kernelEnd - row.size >= PAGE_BYTES_MAX) return;
-    if (offset > row.size || offset + data.length <= kernelEnd) return;
-    const supplied = data.subarray(row.size - offset, kernelEnd - offset);
-    if (supplied.every((byte) => byte === 0)) this.#padded.add(writeBuffer);
-    else this.#padded.delete(writeBuffer);
+  /** See `StaleFile.checkPadding`. */
+  checkPadding(file: OpenFile): void {
+    const lost = this.#lost.get(file.active.ino);
+    if (lost === undefined) return;
+    const reportedMs = lost.reported.get(file) ?? Infinity;
+    if (reportedMs <= this.#clock.monotonicMs() - CONTINUE_AFTER_MS) return;
+    this.reported(file);
+    refuse(file.active, 'the write would leave a gap where bytes were lost');
+  }
+
+  /** Returns the largest size that the kernel may have for the file, or 0 if its size is right. */
+  kernelEnd(ino: Ino): number {
+    return this.#lost.get(ino)?.kernelEnd ?? 0;
   }
 
   /** See `StaleFile.lacks`. */
@@ -112,17 +109,13 @@ export class StaleSizes {
     if (hasWrites && this.hasLostTruncation(active)) return true;
     const from = Math.max(start, Math.min(sizeToCome(active), current?.cutOffset ?? Infinity));
     const to = Math.min(end, lost.kernelEnd);
-    return from < to && (current === undefined || !this.#supplies(current, from, to));
+    return from < to && (current === undefined || !isCovered(current, from, to));
   }
 
   /** Returns true if the file keeps content that the kernel has cut off. */
   hasLostTruncation({ ino, row, committing, current }: ActiveInode): boolean {
     const kept = Math.min(row.size, committing?.cutOffset ?? Infinity, current?.cutOffset ?? Infinity);
     return (this.#lost.get(ino)?.cutOffset ?? Infinity) < kept;
-  }
-
-  #supplies(writeBuffer: WriteBuffer, start: number, end: number): boolean {
-    return isCovered(writeBuffer, start, end) && !this.#padded.has(writeBuffer);
   }
 
   /**
@@ -179,7 +172,7 @@ export class StaleSizes {
     const kept = Math.min(row.size, writeBuffer.cutOffset);
     if (lost.cutOffset < kept) refuse(active, `a truncation to ${lost.cutOffset} bytes was lost`);
     const needed = Math.min(lost.end, writeBuffer.size);
-    if (kept < needed && !this.#supplies(writeBuffer, kept, needed) && !this.#continues(active, lost))
+    if (kept < needed && !isCovered(writeBuffer, kept, needed) && !this.#continues(active, lost))
       refuse(active, `bytes ${kept} to ${needed} were lost`);
     // If the kernel truncated too, its size is that of the write buffer.
     const end = writeBuffer.cutOffset < lost.end ? writeBuffer.size : lost.end;

@@ -147,7 +147,6 @@ export class WriteBack {
     const full = writeBuffer.write(offset, data);
     if (writeBuffer.size > size) this.changed(active);
     this.#options.unsaved.wrote(active, writeBuffer, offset, offset + data.length);
-    if (caller.writesFromCache === true) this.staleSizes.wrotePages(active, writeBuffer, offset, data);
     if (caller.writesThrough === true) this.#dateWrite(active, caller);
     else if (caller.datesContent !== true && !writeBuffer.mtimeGiven)
       writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();

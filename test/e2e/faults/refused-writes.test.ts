@@ -3,7 +3,8 @@
  * program keeps the file open, so that the kernel cannot forget the size that the lost write gave it.
  */
 import t, { type Test } from 'tap';
-import { link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
+import { type FileHandle, link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
+import { constants, release } from 'node:os';
 import { join } from 'node:path';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
@@ -24,6 +25,8 @@ const PYTHON_READERS = {
   mmap: 'file = open(source, "rb"); data = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)[:]',
   'stat and read': 'size = os.stat(source).st_size; data = open(source, "rb").read(size); data += bytes(size - len(data))',
 };
+
+const TAR_COPY = 'tar -Scf archive.tar -C "${1%/*}" "${1##*/}" && tar -xOf archive.tar >"$2"';
 
 /** Replaces a file through the kernel's cache, and ignores every error, as a careless program does. */
 async function replace(path: string, content: Buffer): Promise<void> {
@@ -68,6 +71,7 @@ async function readEveryWay(test: Test, pool: TestPool, source: string): Promise
   ];
   const readers = [
     ...Object.entries(PYTHON_READERS).map(([name, code]) => ({ name, command: python(code), target: outside })),
+    { name: 'tar, which looks for holes', command: ['sh', '-c', TAR_COPY, 'sh'], target: outside },
     { name: 'cp to another file system', command: ['cp'], target: outside },
     { name: 'cp within the pool', command: ['cp'], target: inside },
   ];
@@ -110,7 +114,7 @@ for (const { name, options, ownsSizes, preload, restarts } of MOUNTS)
           if (restarts === true) await pool.ostraka(['restart', pool.name]);
           if (refusal.shortens) t.equal((await stat(path)).size, OLD.length, 'the size is corrected');
           const served = await readEveryWay(t, pool, path);
-          if (refusal.shortens || !ownsSizes) t.equal(served.length, 6, `every reader gets the file: ${served.join(', ')}`);
+          if (refusal.shortens || !ownsSizes) t.equal(served.length, 7, `every reader gets the file: ${served.join(', ')}`);
         } finally {
           await holder.close().catch(ignoreFailure);
         }
@@ -131,23 +135,65 @@ t.test('an old kernel forgets a file with several hard links', async (t) => {
   await pool.unmount();
 });
 
-t.test('the lost range lies within one page', async (t) => {
+/** Returns true if the write has succeeded and is durable. */
+async function tryWrite(file: FileHandle, data: string, position?: number): Promise<boolean> {
+  try {
+    await file.write(data, position);
+    await file.sync();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+for (const { name, preload } of MOUNTS.slice(0, 2))
+  t.test(`no page gets zeros for lost bytes, ${name}`, async (t) => {
+    const pool = await TestPool.create(t, { disks: 3 });
+    if (preload !== undefined) pool.env.NODE_OPTIONS = `--import=${new URL(preload, import.meta.url).href}`;
+    await pool.mount();
+    const path = await fileOverQuota(pool, 'logs');
+    const reader = await open(path, 'r');
+    const patcher = await open(path, 'r+');
+    const logger = await open(path, 'a');
+    const closeAll = (): Promise<unknown> => Promise.allSettled([reader, patcher, logger].map((file) => file.close()));
+    t.teardown(closeAll);
+    await append(path, Buffer.from('a lost line'));
+    await pool.ostraka(['quota', 'set', pool.at('logs'), '--bytes', '100M']);
+    for (const file of [patcher, logger]) await file.sync().catch(ignoreFailure);
+    // An open drops the cached pages.
+    t.same(await readEveryWay(t, pool, path), []);
+
+    const refusal = await logger.write('after the gap').catch((error: unknown) => error);
+    t.has(refusal, { errno: -constants.errno.EDQUOT }, 'an append fails for the first cause');
+    await t.rejects(reader.read(Buffer.alloc(4), 0, 4, OLD.length), 'an earlier reader gets no zeros');
+    t.notOk(await tryWrite(patcher, 'X', OLD.length - 1), 'a change of the last page');
+    t.notOk(await tryWrite(patcher, 'a lost', OLD.length), 'a write of a part of the range');
+    await append(path, Buffer.from('after the gap'));
+    t.same(await readEveryWay(t, pool, path), []);
+
+    const again = 'a lost line, and what came after the gap';
+    await patcher.sync().catch(ignoreFailure);
+    t.ok(await tryWrite(patcher, again, OLD.length), 'the range can be written again');
+    t.ok(await isIntact(path, Buffer.concat([OLD, Buffer.from(again)])));
+    await closeAll();
+    await pool.unmount();
+  });
+
+t.test('a program that opens the file afterwards changes its last page, and nothing else', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   await pool.mount();
-  const path = await fileOverQuota(pool, 'logs');
+  const path = await fileOverQuota(pool, 'patched');
   const holder = await open(path, 'r');
   t.teardown(() => holder.close().catch(ignoreFailure));
-  await append(path, Buffer.from('lost'));
-  await pool.ostraka(['quota', 'set', pool.at('logs'), '--bytes', '100M']);
-
-  await append(path, Buffer.from('after the gap'));
-  t.same(await readEveryWay(t, pool, path), [], 'the zeros with which the kernel padded the page are not committed');
-
-  const again = Buffer.from('lost, and after the gap');
-  const writer = await open(path, 'r+');
-  await writer.write(again, 0, again.length, OLD.length);
-  await writer.close();
-  t.ok(await isIntact(path, Buffer.concat([OLD, again])), 'the range can be written again');
-  await holder.close();
+  await append(path, pattern(MiB, 4));
+  const patcher = await open(path, 'r+');
+  const isPatched = await tryWrite(patcher, 'X', OLD.length - 1);
+  await patcher.close().catch(ignoreFailure);
+  await holder.close().catch(ignoreFailure);
+  const [major = 0, minor = 0] = release().split('.').map(Number);
+  t.ok(isPatched || major * 100 + minor < 606, 'only a kernel before 6.6 refuses that');
+  await pool.remount();
+  const patched = Buffer.concat([OLD.subarray(0, -1), Buffer.from('X')]);
+  t.ok(await isIntact(path, isPatched ? patched : OLD));
   await pool.unmount();
 });

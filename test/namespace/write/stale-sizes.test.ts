@@ -85,6 +85,19 @@ t.test('a program that keeps writing long after the error, such as a logger, lea
   await namespace.release(ino, handle);
 });
 
+t.test('the kernel may pad a page only for a handle that has long known of the error', async (test) => {
+  let laterMs = 0;
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
+  const { namespace, ino, handle } = await losing(test, O_RDWR, { clock });
+  const pad = (by: number): Promise<string> => codeOf(() => namespace.staleFile?.(ino)?.checkPadding(by));
+  test.equal(await pad(handle), 'EIO');
+  laterMs = 40_000;
+  const late = await namespace.open(ino, O_RDWR, root);
+  test.same([await pad(handle), await pad(late)], ['none', 'EIO']);
+  laterMs = 80_000;
+  test.equal(await pad(late), 'none', 'the refusal has told it');
+});
+
 t.test('a program that only has a log open for writing does not block it, and gets the error', async (test) => {
   let laterMs = 0;
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };

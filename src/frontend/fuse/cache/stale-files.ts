@@ -12,8 +12,8 @@ import type { Clock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
 import { OperatingError, orElse } from '../../../base/errors.js';
 import { opensForWrite, opensWriteOnly } from '../../../namespace/api/modes.js';
-import type { Ino, Namespace } from '../../../namespace/api/namespace.js';
-import { isWriting } from '../session/readers.js';
+import type { Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
+import { type WriteCall, writeCallOf } from '../session/readers.js';
 import { encodeStoreByte } from '../wire/encode.js';
 
 /** A notification may wait for a page whose write-back the kernel holds up until we have answered a truncation, so no reply waits longer. */
@@ -80,6 +80,21 @@ export class StaleFiles {
   check(ino: Ino, start: number, end: number): void {
     if (this.lacks(ino, start, end)) throw wrongSizeError();
   }
+
+  /**
+   * Checks a READ by which the kernel fills a page for a write to a part of it. The page may get zeros only where the write replaces them.
+   * @throws OperatingError as `StaleFile.checkPadding` does
+   */
+  checkFill(ino: Ino, handle: Handle, start: number, end: number, { range }: WriteCall): void {
+    const lacksBefore = this.lacks(ino, start, Math.min(end, range?.start ?? end));
+    const lacksAfter = this.lacks(ino, Math.max(start, range?.end ?? end), end);
+    if (lacksBefore || lacksAfter) this.#options.namespace.staleFile?.(ino)?.checkPadding(handle);
+  }
+
+  /** Returns the kernel's end of a file that `lacks` bytes from this offset on, or else undefined. */
+  lostEnd(ino: Ino, offset: number): number | undefined {
+    return this.lacks(ino, offset, Infinity) ? this.#options.namespace.staleFile?.(ino)?.kernelEnd : undefined;
+  }
 }
 
 export function wrongSizeError(): OperatingError {
@@ -89,10 +104,11 @@ export function wrongSizeError(): OperatingError {
 }
 
 /**
- * Returns true if the kernel reads a page because a program writes a part of it. That READ must succeed, or the program could not write
- * the lost range again.
+ * Returns the write for which the kernel reads a page, or undefined if a program reads it.
  * @param flags those of the descriptor, as for open(2)
  */
-export async function readsForWrite(flags: number, thread: number): Promise<boolean> {
-  return opensWriteOnly(flags) || (opensForWrite(flags) && (await isWriting(thread)));
+export async function writeBehindRead(flags: number, thread: number): Promise<WriteCall | undefined> {
+  if (!opensForWrite(flags)) return undefined;
+  const call = await writeCallOf(thread, flags);
+  return call ?? (opensWriteOnly(flags) ? { range: undefined } : undefined);
 }

@@ -10,8 +10,9 @@ import { createsExclusively, opensWriteOnly, opensForWrite } from '../../../name
 import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
-import { readsForWrite, wrongSizeError } from '../cache/stale-files.js';
+import { writeBehindRead, wrongSizeError } from '../cache/stale-files.js';
 import { isControlInode } from '../session/control-directory.js';
+import type { WriteCall } from '../session/readers.js';
 import { isSnapshotInode } from '../session/snapshot-directory.js';
 import {
   decodeClose,
@@ -52,6 +53,9 @@ function cachingOf(context: Context, ino: Ino, flags: number): number {
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
   const kept = namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino) ? 0 : OpenReplyFlag.KEEP_CACHE;
+  // The kernel cannot fill a page with lost bytes, so a new writer bypasses the cache. Only newer kernels then keep it coherent.
+  const isStale = opensForWrite(flags) && context.staleFiles.lacks(ino, 0, Infinity);
+  if (isStale && context.hasFlag('DIRECT_IO_ALLOW_MMAP')) return OpenReplyFlag.DIRECT_IO;
   // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
   // Other descriptors keep the cache, which shared mappings need.
   return kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags));
@@ -160,15 +164,16 @@ function readOperation({ namespace, outbox, meters, staleFiles }: Context): Oper
   function read(request: Request): Awaitable<void> {
     const asked = decodeRead(request);
     request.brief = asked.bytes <= READ_ALONE_BYTES_MAX;
-    if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) return readNow(request, asked, false);
-    return readsForWrite(decodeReadFlags(request), request.pid).then((isForWrite) => readNow(request, asked, isForWrite));
+    if (!staleFiles.lacks(request.ino, asked.offset, asked.offset + asked.bytes)) return readNow(request, asked, undefined);
+    return writeBehindRead(decodeReadFlags(request), request.pid).then((write) => readNow(request, asked, write));
   }
 
-  function readNow(request: Request, { handle, offset, bytes }: ReadIn, isForWrite: boolean): Awaitable<void> {
+  function readNow(request: Request, { handle, offset, bytes }: ReadIn, write: WriteCall | undefined): Awaitable<void> {
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
         // This is checked last, because a write may fail while the read waits for a disk.
-        if (!isForWrite) staleFiles.check(request.ino, offset, offset + bytes);
+        if (write === undefined) staleFiles.check(request.ino, offset, offset + bytes);
+        else staleFiles.checkFill(request.ino, handle, offset, offset + bytes, write);
         const total = lengthOf(content.pieces);
         assert(total <= bytes, 'a read returned more bytes than were requested');
         outbox.pieces(request, content.pieces);

@@ -1,5 +1,7 @@
 /** Operations on ranges of open files: LSEEK, FALLOCATE, COPY_FILE_RANGE. */
+import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
+import type { Handle, Ino } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { decodeCopyRange, decodeFallocate, decodeLseek } from '../wire/decode.js';
@@ -10,18 +12,28 @@ import type { Request } from '../wire/request.js';
 /** The largest whole number of pages that a COPY_FILE_RANGE reply can express. */
 const COPY_BYTES_MAX = 2 ** 32 - 4096;
 const FALLOCATE_BITS = FallocateBit.KEEP_SIZE | FallocateBit.PUNCH_HOLE | FallocateBit.ZERO_RANGE;
+const SECTOR_BYTES = 512;
 
 export function rangeOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, staleFiles } = context;
+
+  /**
+   * A file with lost bytes is all data, so that a program reads them and gets the error. The data is reported as two adjacent ranges. After
+   * an error or a single range, GNU tar searches for holes by reading, and then takes a read error for the start of a hole.
+   */
+  function seek(ino: Ino, handle: Handle, offset: number, sought: 'data' | 'hole'): Awaitable<number> {
+    const lostEnd = staleFiles.lostEnd(ino, offset);
+    if (lostEnd === undefined) return namespace.seek(ino, handle, offset, sought);
+    if (sought === 'data') return offset;
+    return offset === 0 ? Math.min(SECTOR_BYTES, lostEnd) : lostEnd;
+  }
 
   async function lseek(request: Request): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
     if (whence !== Whence.DATA && whence !== Whence.HOLE) throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
     // Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first.
     if (namespace.openForWriting(request.ino)) await context.dropPages(request.ino);
-    // A program that copies the file would take lost bytes at its end for a hole.
-    staleFiles.check(request.ino, offset, Infinity);
-    const found = await namespace.seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
+    const found = await seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
   }
 
