@@ -12,6 +12,7 @@ import { OUTDATED_BYTES } from '../../src/frontend/fuse/session/outdated-records
 import { decodeInode } from '../../src/index/schema/inode-row.js';
 import { inodeKey } from '../../src/index/schema/tables.js';
 import { otherKeys, testKeys } from '../base/crypto/ciphers.js';
+import { detachOtherMounts } from '../support/mount-namespace.js';
 import { run } from '../support/run.js';
 import { PoolRig } from '../pool/pool-rig.js';
 
@@ -56,7 +57,7 @@ const LITTLE_ROOM = `
 
 t.test('it has fewer places where there is little shared memory', { skip: process.geteuid?.() !== 0 && 'needs root' }, async (t) => {
   const bytes = MOUNT_STATE_BYTES + WRITTEN_BYTES + OUTDATED_BYTES - 100_000;
-  const inside = `mount -t tmpfs -o size=${bytes} none /dev/shm && exec "$@"`;
+  const inside = `${detachOtherMounts()}; mount -t tmpfs -o size=${bytes} none /dev/shm && exec "$@"`;
   const { stdout } = await run('unshare', ['-m', 'sh', '-c', inside, 'sh', process.execPath, '--input-type=module', '-e', LITTLE_ROOM]);
   t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},outdated-p ${OUTDATED_BYTES},written-p ${WRITTEN_BYTES}`);
 });

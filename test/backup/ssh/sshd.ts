@@ -11,6 +11,7 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { shellWord } from '../../../src/base/printable.js';
 import { leaveNothing, pidsOf } from '../../support/janitor.js';
+import { detachOtherMounts } from '../../support/mount-namespace.js';
 import { mainProgram, until, type Teardown } from '../../support/pool.js';
 import { kill, run } from '../../support/run.js';
 
@@ -43,9 +44,7 @@ async function withSshdUser(folder: string): Promise<string[]> {
   const users = await readFile('/etc/passwd', 'utf8');
   if (/^sshd:/m.test(users)) return [];
   await writeFile(join(folder, 'passwd'), `${users}sshd:x:65533:65534::/run/sshd:/usr/sbin/nologin\n`);
-  // Copies of the tests' mounts would keep their pools and loop devices busy.
-  const detach = `findmnt -rno TARGET | grep -F ${shellWord(`${tmpdir()}/`)} | sort -r | xargs -r -n 1 umount -c -l`;
-  return ['unshare', '--mount', 'sh', '-c', `${detach}; mount --bind "$0" /etc/passwd && exec "$@"`, join(folder, 'passwd')];
+  return ['unshare', '--mount', 'sh', '-c', `${detachOtherMounts()}; mount --bind "$0" /etc/passwd && exec "$@"`, join(folder, 'passwd')];
 }
 
 export class TestSshd {

@@ -8,6 +8,7 @@ import { must } from '../../../src/base/assert.js';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { mountsAt, parseMountTable } from '../../../src/frontend/fuse/mount-table.js';
 import { outlasting } from '../../../src/frontend/fuse/other-mounts.js';
+import { detachOtherMounts } from '../../support/mount-namespace.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { longOnly } from '../../support/tier.js';
@@ -50,9 +51,8 @@ t.test('a pool that is in use elsewhere', async (t) => {
   t.equal((await pool.status()).mountpoint, pool.mountpoint);
 
   if (longOnly === false) {
-    // The namespace drops its copies of other tests' mounts at once.
-    const script = 'findmnt -lno TARGET | grep ^/tmp/ | grep -vxF "$0" | xargs -r umount -l; echo; exec sleep 60';
-    const container = spawn('unshare', ['--mount', '--propagation', 'private', 'sh', '-c', script, pool.mountpoint]);
+    const script = `${detachOtherMounts(pool.root)}; echo; exec sleep 60`;
+    const container = spawn('unshare', ['--mount', '--propagation', 'private', 'sh', '-c', script]);
     await once(container.stdout, 'data');
     await refused(new RegExp(`mount namespace of .*${container.pid ?? 0}`)).finally(() => container.kill());
     await once(container, 'exit');

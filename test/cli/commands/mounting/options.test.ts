@@ -2,6 +2,7 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import { detachOtherMounts } from '../../../support/mount-namespace.js';
 import { TestPool } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
 import { longOnly } from '../../../support/tier.js';
@@ -28,7 +29,7 @@ t.test('suid and dev take effect, and relatime is reported', async (t) => {
 async function withHelpers(script: string): Promise<{ lines: string[]; stderr: string }> {
   await mkdir(join(pool.root, 'sbin'), { recursive: true });
   await pool.ostraka(['install-helper', '--dir', join(pool.root, 'sbin')]);
-  const all = `${PROBE}; mount --bind "$ROOT/sbin" /sbin; stop() { /sbin/umount.ostraka "$M" >/dev/null; }; ${script}`;
+  const all = `${detachOtherMounts(pool.root)}; ${PROBE}; mount --bind "$ROOT/sbin" /sbin; stop() { /sbin/umount.ostraka "$M" >/dev/null; }; ${script}`;
   const { stdout, stderr } = await run('unshare', ['-m', 'sh', '-ec', all], { env });
   return { lines: stdout.split('\n').filter((line) => line.startsWith('=')), stderr };
 }
