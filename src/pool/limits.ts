@@ -86,6 +86,10 @@ export const OUTAGE_FORGET_MS = 600_000;
 export const OUTAGE_GRACE_MS = 120_000;
 /** How often a rebuild that waits for room measures it again. Each measurement needs a count of all shards. */
 export const REBUILD_PLAN_MS = 30_000;
+/** How often the daemon looks for room that a nearly full pool cannot use, because too few disks have it. */
+export const UNEVEN_POLL_MS = 60_000;
+/** A rebalance reads the rows of all blobs, so it starts by itself only if it may gain this share of the usable space. */
+export const UNEVEN_SHARE_MIN = 0.02;
 /** A rebuild begins only if it leaves this share of the remaining disks to the users. */
 export const REBUILD_FREE_SHARE = 0.05;
 

@@ -37,6 +37,7 @@ import { CheckJob } from './jobs/check-job.js';
 import { markCleanStop, takeCleanStop } from './clean-stop.js';
 import { layersOf, type Layers, type PoolEnvironment } from './environment.js';
 import { DeadDisks } from './jobs/dead-disks.js';
+import { UnevenDisks, type UnevenDisksOptions } from './jobs/uneven-disks.js';
 import { DiskContents } from './jobs/disk-contents.js';
 import { JobRunner } from './jobs/jobs.js';
 import { LastPasses } from './jobs/last-passes.js';
@@ -227,7 +228,7 @@ class PoolOpener {
       ? undefined
       : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks, deadDisks }, sealing);
     const { services } = wiring;
-    if (members !== undefined && services !== undefined) this.#watchDisks({ namespace, deadDisks }, members, services);
+    if (members !== undefined && services !== undefined) this.#watchDisks({ ...common, namespace, deadDisks, jobs }, members, services);
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
@@ -238,7 +239,8 @@ class PoolOpener {
     return wiring.pool;
   }
 
-  #watchDisks({ namespace, deadDisks }: Pick<Pool, 'namespace' | 'deadDisks'>, members: MembershipChanger, services: Services): void {
+  #watchDisks(parts: UnevenDisksOptions & Pick<Pool, 'namespace' | 'deadDisks'>, members: MembershipChanger, services: Services): void {
+    const { namespace, deadDisks } = parts;
     const { environment, log } = this.#options;
     const tasks = namespace.tasks.group({ clock: environment.clock, log });
     this.#closing.push(() => tasks.stop());
@@ -247,6 +249,7 @@ class PoolOpener {
       coverIndexBackup: () => services.renewal.recount(),
       hasStaleShards: () => services.isSearching,
     });
+    new UnevenDisks(parts).start(tasks);
   }
 
   async #openKeySlots(diskSet: DiskSet, leader: QuorumLog): Promise<PoolKeySlots | undefined> {

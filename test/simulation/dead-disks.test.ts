@@ -223,6 +223,29 @@ for (const restarts of [false, true])
     t.ok(scene.shardsOn(4) > 20, `${scene.shardsOn(4)} of 120 shards`);
   });
 
+await t.test('a pool that has filled up while a disk was away makes that disk usable', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16, rebuildAfterMs: 0 }, 0);
+  const freeBytes = async (): Promise<number> => (await scene.within(scene.pool.storage.capacity(true))).usableFreeBytes;
+  const rebalances = (): number => scene.pool.jobs.history('rebalance').length;
+  const fillWithoutDisk = async (leftBytes: number): Promise<void> => {
+    scene.pull(4);
+    await scene.pass(0.5);
+    while ((await freeBytes()) > leftBytes) await scene.write();
+    scene.plug(4);
+    await scene.pass(3);
+  };
+  await fillWithoutDisk(8 * MiB);
+  t.equal(rebalances(), 0, 'nothing moves while the pool has room');
+  await fillWithoutDisk(MiB / 2);
+  t.ok((await freeBytes()) > 6 * MiB);
+  while ((await freeBytes()) > MiB / 2) await scene.write();
+  await scene.pass(3);
+  t.equal(rebalances(), 1, 'nothing moves in a pool that is evenly full');
+  // A simulated power cut undoes unsynced holes even if their space is used again, which no real file system does.
+  for (const disk of [1, 2, 3, 4]) scene.world.medium(disk).syncAll();
+  t.same(await scene.unreadable(), []);
+});
+
 await t.test('a rebuild waits for the repacker, when a write has taken its room', async (t) => {
   const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 20);
   const { pool } = scene;
