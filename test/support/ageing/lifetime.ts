@@ -30,13 +30,14 @@ export interface Machine {
 }
 
 export async function liveALifetime(t: Test, machine: Machine, seed: number): Promise<void> {
-  const { usableBytes } = await machine.space();
-  /** The log and the index are not the users' to fill. */
+  const { usableBytes, use: emptyUse } = await machine.space();
+  /** The log, the index and what the disks' file systems reserve are not the users' to fill. They may grow by a tenth of the pool. */
+  const otherBytesMax = emptyUse.other_bytes + usableBytes / 10;
   const capacityBytes = async (disks: number): Promise<number> => {
     const { use } = await machine.space();
     const deadBytes = (usableBytes * (machine.disks - disks)) / machine.disks;
     const otherBytes = Math.max(0, use.other_bytes - deadBytes);
-    return usableBytes - deadBytes - Math.min(otherBytes, usableBytes / 10);
+    return usableBytes - deadBytes - Math.min(otherBytes, otherBytesMax);
   };
   let disks = machine.disks;
   const firstBytes = await capacityBytes(disks);
