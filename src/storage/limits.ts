@@ -23,8 +23,22 @@ export const SEGMENT_PREALLOCATE_BYTES = 64 * MiB;
 export const DISK_RESERVE_BYTES_MAX = 1 * GiB;
 /** The smallest reserve, which holds two log files. A very small disk reserves an eighth of its size instead. */
 export const DISK_RESERVE_BYTES_MIN = 64 * MiB;
+
+/** Returns the space on a disk of this size that new blobs may not use. */
+export function reserveBytes(totalBytes: number): number {
+  const small = Math.min(DISK_RESERVE_BYTES_MIN, totalBytes / 8);
+  return Math.floor(Math.min(DISK_RESERVE_BYTES_MAX, Math.max(totalBytes / 50, small)));
+}
+
 /** The fraction of the reserve that a repack leaves for the log, the replica and an index backup. */
 export const REPACK_RESERVE_LEFT = 0.25;
+/**
+ * Where holes cannot be punched, a segment is no larger than this fraction of the reserve. Heal and the repacker leave that much more,
+ * because such a disk gains space only if compaction has room for the rest of a segment.
+ */
+export const SEGMENT_RESERVE_SHARE = 0.25;
+/** The fraction of the reserve that compaction leaves there. An index backup may have taken an eighth. */
+export const COMPACT_RESERVE_LEFT = 0.125;
 /** The largest read of a segment scan. The scan crosses runs of zeros in steps of this size. */
 export const SCAN_READ_BYTES_MAX = 1 * MiB;
 /** A scan verifies small records in ranges of this size, one range ahead of its caller. Scrub paces itself in such steps. */

@@ -206,7 +206,7 @@ export class Compactor {
       if (found.segment !== segment.segment || found.kind === 'segment') break;
       if (found.kind !== 'record') continue;
       const startedMs = clock.monotonicMs();
-      const bytes = await this.#move(found);
+      const bytes = await this.#move(found, segment.deadBytes > 0);
       if (bytes > 0) moved++;
       report.bytes += bytes;
       if (ending() || (!isUrgent && report.bytes >= COMPACT_BYTES_MAX)) break;
@@ -219,15 +219,27 @@ export class Compactor {
     else this.#left.set(keyOf(segment), segment.liveRecords);
   }
 
-  /** Returns the bytes written, or 0 if no row names this place. */
-  async #move(found: ScannedShard): Promise<number> {
+  /**
+   * Returns the bytes written, or 0 if no row names this place. The record stays on its disk, because a disk with more room than the others
+   * cannot use it.
+   * @param freesSpace the segment has dead space, so the record may use the reserve, and another disk if its own has no room
+   */
+  async #move(found: ScannedShard, freesSpace: boolean): Promise<number> {
     const { blob, shard, disk, segment, offset } = found;
     const { metadataStore } = this.#options.namespace;
     const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
     const place = location?.shards[shard];
     if (location === undefined || place?.disk !== disk || place.segment !== segment || place.offset !== offset) return 0;
+    const others = this.#options.disks.members().filter(({ member }) => member.number !== disk);
+    const avoid = new Set(others.map(({ member }) => member.number));
+    const rebuilt = await this.#rebuilder.rebuild(location, [shard], { avoid, freesSpace }).catch((thrown: unknown) => {
+      if (!freesSpace && isErrno(thrown, 'ENOSPC')) throw thrown;
+      crashOnBug(thrown);
+      // The disk is full, has failed, or is no longer in the group of the blob's class.
+      return this.#rebuilder.rebuild(location, [shard], { freesSpace });
+    });
     // If another shard of the blob was moved concurrently, this one is still here, so try again.
-    return (await this.#rebuilder.rebuild(location, [shard]))?.bytes ?? (await this.#move(found));
+    return rebuilt?.bytes ?? (await this.#move(found, freesSpace));
   }
 
   #forgetGone(disk: DiskNumber, segments: readonly SegmentUse[]): void {

@@ -166,7 +166,7 @@ function* classProblems({ disks }: HealthFacts, classes: readonly ClassFacts[] |
   }
 }
 
-function* codeProblems({ disks, weakest, open, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
+function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
   const unavailable = disks.filter(isLost);
   const offline = unavailable.length;
   // Borrowed blobs may have a weaker code.
@@ -177,8 +177,8 @@ function* codeProblems({ disks, weakest, open, code: { k, m } }: HealthFacts): G
   const lacking = Math.min(offline, weakest?.lost ?? offline);
   const spared = offline > parity && lacking <= parity ? `, but no blob has more than ${plural(lacking, 'shard')} on them` : '';
   const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${parity}${spared}`;
-  // Only the index knows whether the shards of some of them were rebuilt on the others.
-  const mayBeRebuilt = open === undefined && disks.filter(({ report }) => report.role === 'data').length - offline + parity >= k + m;
+  // Only a count of the index tells whether the shards of some of them were rebuilt on the others.
+  const mayBeRebuilt = weakest === undefined && disks.filter(({ report }) => report.role === 'data').length - offline + parity >= k + m;
   const proviso = mayBeRebuilt ? ', unless their shards were rebuilt in time' : '';
   if (lacking > parity) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return${proviso}`);
   // The problem of each disk gives its remedy.

@@ -117,6 +117,8 @@ export interface RebuildOptions {
   readonly avoid?: ReadonlySet<DiskNumber>;
   /** No shard of the blob is recorded as damaged. A shard of an encoded blob is then copied without decoding the blob first. */
   readonly healthy?: boolean;
+  /** The move frees dead space on a disk that cannot punch holes, so it may use more of the reserve than heal. */
+  readonly freesSpace?: boolean;
 }
 
 /** The space usage of one segment file. */

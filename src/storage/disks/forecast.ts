@@ -6,7 +6,7 @@ import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { parseStoreAddress } from '../../disk/s3/address.js';
 import { shardBytesThatFit, usableBytes, type SizedDisk } from './capacity.js';
 import { shardsThatFit, zoneKey, zoneLimit } from './placement.js';
-import { reserveBytes } from './space.js';
+import { reserveBytes } from '../limits.js';
 
 /** A smaller share is not worth a warning. Disks of one nominal size differ by a few percent. */
 const UNUSABLE_SHARE_WARNED = 0.05;

@@ -107,7 +107,7 @@ export class Pool {
     this.#stopReleasing = onDescriptorShortage(() => {
       for (const diskSegments of this.#diskSegments.values()) diskSegments.close();
     });
-    this.space = new Space(options.diskSet, options.clock, (disk) => this.#diskSegments.get(disk)?.unfilledBytes ?? 0);
+    this.space = new Space(options.diskSet, options.clock, (disk) => this.#diskSegments.get(disk));
     this.slowDisks = new SlowDisks({
       clock: options.clock,
       m: options.m,

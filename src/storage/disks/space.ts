@@ -13,13 +13,8 @@ import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { type SizedDisk, usableBytes } from './capacity.js';
 import { shardsThatFit, zoneLimit, type Candidate } from './placement.js';
 import type { ClassLayout, PoolCapacity } from '../api/storage.js';
-import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN, REPACK_RESERVE_LEFT } from '../limits.js';
-
-/** Returns the space on a disk of this size that new blobs may not use. */
-export function reserveBytes(totalBytes: number): number {
-  const small = Math.min(DISK_RESERVE_BYTES_MIN, totalBytes / 8);
-  return Math.floor(Math.min(DISK_RESERVE_BYTES_MAX, Math.max(totalBytes / 50, small)));
-}
+import { CAPACITY_TIMEOUT_MS, REPACK_RESERVE_LEFT, reserveBytes, SEGMENT_RESERVE_SHARE } from '../limits.js';
+import type { DiskSegments } from '../segments/disk-segments.js';
 
 /** How many times a disk is queried for its first figures. A query can fail for lack of memory. */
 const FIRST_TRIES_MAX = 3;
@@ -45,12 +40,14 @@ interface Answer {
   readonly capacity: Capacity;
 }
 
+type SegmentsOn = (disk: DiskNumber) => Pick<DiskSegments, 'unfilledBytes' | 'punchesHoles'> | undefined;
+
 export class Space {
   /** See `Storage.reserveForIndexBackup`. */
   indexBackupBytes = (): number => 0;
   readonly #diskSet: DiskSet;
   readonly #clock: Clock;
-  readonly #unfilledBytes: (disk: DiskNumber) => number;
+  readonly #segmentsOn: SegmentsOn;
   readonly #known = new Map<DiskNumber, Known>();
   #askedMs = Number.NEGATIVE_INFINITY;
   #asking: Promise<void> | undefined;
@@ -58,11 +55,10 @@ export class Space {
   readonly #asked = new Map<Disk, Promise<Answer | undefined>>();
   readonly #answers = new Map<DiskNumber, Answer>();
 
-  /** @param unfilledBytes returns the space that is preallocated on a disk for future records, which counts as free */
-  constructor(diskSet: DiskSet, clock: Clock, unfilledBytes: (disk: DiskNumber) => number) {
+  constructor(diskSet: DiskSet, clock: Clock, segmentsOn: SegmentsOn) {
     this.#diskSet = diskSet;
     this.#clock = clock;
-    this.#unfilledBytes = unfilledBytes;
+    this.#segmentsOn = segmentsOn;
   }
 
   /** Returns the members that hold shards, or those of them that are in `group`. */
@@ -110,10 +106,12 @@ export class Space {
         other === number || (this.#diskSet.disk(other) === answer.disk && answer.capacity.fileSystem === fileSystem);
       const sharers = fileSystem === undefined ? 1 : [...this.#answers].filter(shares).length;
       const reservedBytes = this.#diskSet.members().find(({ member }) => member.number === number)?.reservedBytes ?? 0;
+      // Space that is preallocated for future records counts as free.
+      const unfilledBytes = this.#segmentsOn(number)?.unfilledBytes ?? 0;
       this.#known.set(number, {
         disk,
         totalBytes: Math.floor(capacity.totalBytes / sharers),
-        freeBytes: Math.floor(capacity.freeBytes / sharers) + this.#unfilledBytes(number) + reservedBytes,
+        freeBytes: Math.floor(capacity.freeBytes / sharers) + unfilledBytes + reservedBytes,
       });
     }
   }
@@ -176,7 +174,9 @@ export class Space {
     for (const { member, disk } of members) {
       const known = this.#known.get(member.number);
       if (!disk || !known) continue;
-      const freeBytes = known.freeBytes - this.#unusedBytes(known, reserve);
+      const sparesSegment = reserve >= REPACK_RESERVE_LEFT && this.#segmentsOn(member.number)?.punchesHoles === false;
+      const reserveLeft = sparesSegment ? Math.min(1, reserve + SEGMENT_RESERVE_SHARE) : reserve;
+      const freeBytes = known.freeBytes - this.#unusedBytes(known, reserveLeft);
       if (freeBytes >= bytes) candidates.push({ disk: member.number, zone: member.zone, freeBytes });
     }
     return candidates;

@@ -9,8 +9,7 @@ import type { Capacity, Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
 import { acknowledgementsFor } from '../../quorum/api/acknowledgements.js';
 import { REPLICA_DIRECTORY } from '../../quorum/format/voter-format.js';
-import { CAPACITY_TIMEOUT_MS } from '../limits.js';
-import { reserveBytes } from './space.js';
+import { CAPACITY_TIMEOUT_MS, reserveBytes } from '../limits.js';
 
 /** The margin for a small index: two log files, or half of the reserve of a small disk. */
 const MARGIN_BYTES_MIN = 32 * MiB;

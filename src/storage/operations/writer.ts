@@ -23,7 +23,7 @@ import { recordBytesOf, shardRecord } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
 import type { Place } from '../segments/disk-segments.js';
 import { tooFewDisks } from '../disks/space.js';
-import { REPACK_RESERVE_LEFT } from '../limits.js';
+import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT } from '../limits.js';
 
 /**
  * Why shards are written:
@@ -37,7 +37,8 @@ export type Purpose = 'store' | 'heal' | 'move';
 const RESERVE_LEFT: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, move: 0 };
 
 /** A repack leaves less than heal does, so that it can make room for a heal that has used up its share. */
-function reserveLeft({ purpose, usesReserve }: WriteRequest): number {
+function reserveLeft({ purpose, usesReserve, freesSpace }: WriteRequest): number {
+  if (freesSpace === true) return COMPACT_RESERVE_LEFT;
   return usesReserve === true ? REPACK_RESERVE_LEFT : RESERVE_LEFT[purpose];
 }
 
@@ -51,6 +52,8 @@ export interface WriteRequest {
   readonly purpose: Purpose;
   /** See `BlobProfile.usesReserve`. */
   readonly usesReserve?: boolean | undefined;
+  /** See `RebuildOptions.freesSpace`. */
+  readonly freesSpace?: boolean | undefined;
   /** The blob's location, in which the shards to be written are missing. */
   readonly location: Location;
   readonly shards: readonly number[];

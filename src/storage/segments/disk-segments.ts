@@ -6,11 +6,12 @@
 import { assert } from '../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { DiskNumber, SegmentId, Uuid } from '../../base/data/ids.js';
-import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN } from '../../base/limits.js';
+import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { FileCache, type HeldFile } from './file-cache.js';
 import { Segment, type SegmentOptions, type UnsyncedShard } from './segment.js';
 import { SEGMENT_DIRECTORY } from '../format/segment-format.js';
+import { reserveBytes, SEGMENT_RESERVE_SHARE } from '../limits.js';
 
 /** The space for one record. The writer must later call either `landed` or `gaveUp` on the segment. */
 export interface Place {
@@ -177,11 +178,21 @@ export class DiskSegments {
     }
     try {
       await segment.extend(bytes, diskBytes, aheadBytesMax);
+      segment.limit(this.#bytesMaxOf(segment, diskBytes));
     } catch (thrown) {
       crashOnBug(thrown);
       // If a sync failed in the meantime, it reports the disk's error, and the next attempt creates another segment.
       if (segment.trusted || disk !== this.#disk) throw thrown;
     }
+  }
+
+  /** Where holes cannot be punched, compaction must be able to move a segment within the reserve. */
+  #bytesMaxOf(segment: Segment, diskBytes: number): number {
+    if (segment.disk.remote) return Math.max(SMALL_SEGMENT_BYTES, diskBytes / 64);
+    // A file system that cannot preallocate usually cannot punch holes either.
+    const punchesHoles = this.punchesHoles ?? segment.allocates;
+    // The disk's size is 0 until it is known.
+    return punchesHoles || diskBytes === 0 ? Infinity : reserveBytes(diskBytes) * SEGMENT_RESERVE_SHARE;
   }
 
   async #createSegment(disk: Disk): Promise<Segment> {

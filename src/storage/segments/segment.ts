@@ -11,7 +11,7 @@ import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../base/data/ids.js';
-import { MiB, SHARD_ALIGN_BYTES, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
+import { MiB, SHARD_ALIGN_BYTES } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { encodeSegmentHeader, SEGMENT_COUNTERS, SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
@@ -69,7 +69,6 @@ export class Segment {
   #extending = false;
   #end = SEGMENT_HEADER_BYTES;
   #allocatedEnd = SEGMENT_HEADER_BYTES;
-  /** This file system allocates in advance. */
   #allocates = true;
 
   private constructor(header: SegmentHeader, file: DiskFile, disk: Disk, { tally, bytesMax }: SegmentOptions) {
@@ -164,11 +163,19 @@ export class Segment {
     this.#extending = true;
     try {
       await this.#allocate(bytes, blocks * SHARD_ALIGN_BYTES);
-      // A file system that cannot preallocate usually cannot punch holes either. Keep its segments small, so that they can become empty.
-      if (!this.#allocates) this.#bytesMax = Math.min(this.#bytesMax, Math.max(SMALL_SEGMENT_BYTES, diskBytes / 64));
     } finally {
       this.#extending = false;
     }
+  }
+
+  /** False if the file system cannot preallocate. */
+  get allocates(): boolean {
+    return this.#allocates;
+  }
+
+  /** Lowers the size at which the segment is full. */
+  limit(bytesMax: number): void {
+    this.#bytesMax = Math.min(this.#bytesMax, bytesMax * growth(this.id));
   }
 
   async #allocate(bytes: number, wanted: number): Promise<void> {

@@ -140,6 +140,18 @@ t.test('compact reports the segments that it has freed, and fails while one is l
   test.same(await rig.differing(), []);
 });
 
+t.test('a record stays on its disk, so that the disks stay equally full', async (test) => {
+  const rig = await DurabilityRig.create(test, { disks: 6, k: 2, m: 1, segmentBytesMax: 1 * MiB });
+  await rig.writeMany('f', 260);
+  for (const name of [...rig.files.keys()]) if (!name.endsWith('0')) await rig.remove(name);
+  await givenBack(rig);
+  const disksOfShards = async (): Promise<number[]> =>
+    [...(await rig.locations()).values()].flatMap(({ shards }) => shards.map(({ disk }) => disk));
+  const before = await disksOfShards();
+  test.ok((await compactAll(rig)) >= 26);
+  test.same(await disksOfShards(), before);
+});
+
 t.test('records that no row names stay where they are', async (test) => {
   const rig = await DurabilityRig.create(test, shape);
   await rig.writeMany('f', 60);

@@ -5,7 +5,7 @@ import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';
 import { shardBytesThatFit } from '../../../src/storage/disks/capacity.js';
 import { choosePlaces, rotate, shardsThatFit, zoneKey, zoneLimit, type Candidate } from '../../../src/storage/disks/placement.js';
-import { reserveBytes } from '../../../src/storage/disks/space.js';
+import { reserveBytes } from '../../../src/storage/limits.js';
 import { codeOf, simulatedRig } from '../rig.js';
 
 function randomDisks(random: Random, count: number): Candidate[] {
