@@ -19,6 +19,7 @@ export function guarded(client: ObjectClient, before: (call: 'create' | 'delete'
     list: (options) => after(before('read'), () => client.list(options)),
     isAlive: () => client.isAlive?.() ?? false,
     harmfulSetting: async () => client.harmfulSetting?.(),
+    space: () => after(before('read'), async () => client.space?.()),
     close: () => client.close(),
   };
 }
