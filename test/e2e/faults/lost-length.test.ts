@@ -52,11 +52,10 @@ t.test('appended to after failed write-back', async (t) => {
   t.equal((await file.stat()).size, OLD.length + 2_000_000, 'the kernel keeps its length');
   // The kernel knew of the loss and answered fsync itself, so a write gets the error too.
   t.match(await codeOf(file.write('behind')), /^(EIO|EROFS)$/, 'a program that keeps writing gets the error');
-  await file.write('behind');
-  t.equal(await codeOf(file.sync()), 'EIO', 'appended behind what is lost');
+  // The write fails itself if the kernel has to read the rest of its page.
+  t.equal(await codeOf(file.write('behind').then(() => file.sync())), 'EIO', 'appended behind what is lost');
   await codeOf(other.write('behind', OLD.length + 2_000_000));
-  await other.write('behind', OLD.length + 2_000_000);
-  t.equal(await codeOf(other.sync()), 'EIO', 'by another handle');
+  t.equal(await codeOf(other.write('behind', OLD.length + 2_000_000).then(() => other.sync())), 'EIO', 'by another handle');
   await codeOf(file.close());
   await codeOf(other.close());
 
