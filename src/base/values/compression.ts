@@ -4,7 +4,7 @@ import { plainText } from './number.js';
 import { formatBytes } from './size.js';
 
 /** zstd's own default. */
-const LEVEL_DEFAULT = 3;
+export const COMPRESSION_LEVEL_DEFAULT = 3;
 /** zstd's highest level. */
 export const COMPRESSION_LEVEL_MAX = 22;
 
@@ -16,9 +16,9 @@ export function formatCompression(level: number): string {
 export function parseCompression(text: string): number {
   const plain = plainText(text).toLowerCase();
   if (['off', 'none', 'no', 'false', 'disabled', '0'].includes(plain)) return 0;
-  if (['on', 'yes', 'true', 'enabled'].includes(plain)) return LEVEL_DEFAULT;
+  if (['on', 'yes', 'true', 'enabled'].includes(plain)) return COMPRESSION_LEVEL_DEFAULT;
   const match = /^(?:zstd|zstandard)(?:(?: ?[:=,] ?|[-_ ])?(\d{1,2}))?$/.exec(plain);
-  const level = Number(match?.[1] ?? LEVEL_DEFAULT);
+  const level = Number(match?.[1] ?? COMPRESSION_LEVEL_DEFAULT);
   if (match === null || level < 1 || level > COMPRESSION_LEVEL_MAX)
     throw new OperatingError('EINVAL', `"${text}" is not a valid compression setting`, {
       hint: `Give off, zstd, or zstd:LEVEL with a level from 1 to ${COMPRESSION_LEVEL_MAX}.`,

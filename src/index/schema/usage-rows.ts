@@ -46,7 +46,8 @@ export function decodeBackReference({ key, value }: Row): BackReference {
 }
 
 /**
- * - `plain`: no two extents overlap, and no older version or other partition has one. A transaction can update the figures exactly.
+ * - `plain`: the blob is not compressed, no two extents overlap, and no older version or other partition has one. A transaction can
+ *   update the figures exactly.
  * - `measured`: the figures are exact until the next change.
  * - `outdated`: the blob waits to be measured.
  */
@@ -76,6 +77,8 @@ export interface BlobUsage extends SpaceTotals {
   readonly historyBytes: number;
   /** The content that other partitions cover. */
   readonly elsewhereBytes: number;
+  /** The stored size that the blob would have if all its content compressed as the covered part does. By default it is `storedBytes`. */
+  readonly scaledBytes?: number | undefined;
 }
 
 const TOTALS_FIELDS = ['liveDiskBytes', 'historyDiskBytes', 'sparseDiskBytes', 'keptDiskBytes'] as const;
@@ -96,6 +99,7 @@ export const usageKey = (blob: BlobId): Buffer => keyOf(TABLES.blobUsage).number
 export function encodeUsage(usage: BlobUsage): Buffer {
   writer.reset().u8(VERSION).u8(USAGE_STATES.indexOf(usage.state));
   for (const field of USAGE_FIELDS) writer.varint(usage[field]);
+  if (usage.scaledBytes !== undefined) writer.varint(usage.scaledBytes);
   return writer.copy();
 }
 
@@ -120,7 +124,7 @@ export function decodeUsage(value: Uint8Array): BlobUsage {
       keptDiskBytes: reader.varint(),
     };
     if (usage.k === 0 || usage.contentBytes === 0) throw new DecodeError('the usage of a blob has no size');
-    return usage;
+    return reader.remaining > 0 ? { ...usage, scaledBytes: reader.varint() } : usage;
   });
 }
 

@@ -1,5 +1,6 @@
 /** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
 import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
+import { COMPRESSION_LEVEL_DEFAULT } from '../../base/values/compression.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import type { RemoteContent } from '../../storage/api/direct.js';
@@ -46,8 +47,10 @@ export class BlobWriter {
   }
 
   /** Works like `gather`, for the repacker and the packer. It waits for no slot and no space, because the other writers may wait for it. */
-  gatherIntoReserve(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
-    return this.#joined(parts, (data) => this.#storeOnce(data, false, { ...this.#storage.profileOf(storageClass), usesReserve: true }));
+  gatherIntoReserve(parts: readonly Uint8Array[], storageClass: number, compresses = false): Promise<StoredBlob> {
+    const profile = this.#storage.profileOf(storageClass);
+    const compressionLevel = compresses && profile.compressionLevel === 0 ? COMPRESSION_LEVEL_DEFAULT : profile.compressionLevel;
+    return this.#joined(parts, (data) => this.#storeOnce(data, false, { ...profile, compressionLevel, usesReserve: true }));
   }
 
   async #joined(parts: readonly Uint8Array[], store: (data: Uint8Array) => Promise<StoredBlob>): Promise<StoredBlob> {

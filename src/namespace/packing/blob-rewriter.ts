@@ -18,6 +18,7 @@ import { putExtentRow } from '../content/extent-rows.js';
 import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import { REPACK_PASSES_MAX } from '../limits.js';
+import { diskBytesOf } from '../transactions/blob-usage.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Meter } from '../usage/meter.js';
@@ -91,6 +92,8 @@ export interface Rewritten {
   readonly extentBytes: number;
   /** The content of the new blob. */
   readonly blobBytes: number;
+  /** The space that it takes on the disks. */
+  readonly diskBytes: number;
   /** Why a source could not be read. Its extents stay as they are. */
   readonly unreadable: string | undefined;
   /** The sources that could not be read, or are gone. */
@@ -100,6 +103,8 @@ export interface Rewritten {
 export interface RewriteOptions {
   /** The new blob may use the reserve of the disks. Only a rewrite that frees more than it takes may ask for that. */
   readonly usesReserve?: boolean;
+  /** Such a blob is compressed even if its class no longer is, because it could otherwise be larger than the old ones. */
+  readonly compresses?: boolean;
   /** Accepts a new blob that lacks the shards of offline disks. */
   readonly mayLack?: boolean;
   /** The sources have all users of their blobs, and the extents that replace those meanwhile are to move too. */
@@ -118,10 +123,12 @@ export class BlobRewriter {
     const content = windows.take();
     try {
       const { copies, ...read } = await this.#readAll(sources, content);
-      if (read.blobBytes === 0) return { ...read, extentBytes: 0 };
-      const moveAll = ({ blob }: Location): Promise<number> => this.#moveAll(blob, copies, options);
-      const extentBytes = await this.withNewBlob([content.subarray(0, read.blobBytes)], storageClass, moveAll, options);
-      return { ...read, extentBytes };
+      if (read.blobBytes === 0) return { ...read, extentBytes: 0, diskBytes: 0 };
+      const moveAll = async (location: Location): Promise<Rewritten> => {
+        const extentBytes = await this.#moveAll(location.blob, copies, options);
+        return { ...read, extentBytes, diskBytes: diskBytesOf(location, location.bytes) };
+      };
+      return await this.withNewBlob([content.subarray(0, read.blobBytes)], storageClass, moveAll, options);
     } finally {
       windows.give(content);
     }
@@ -150,10 +157,10 @@ export class BlobRewriter {
     parts: readonly Buffer[],
     storageClass: number,
     work: (location: Location) => Promise<T>,
-    { usesReserve = false, mayLack = false }: RewriteOptions = {},
+    { usesReserve = false, mayLack = false, compresses = false }: RewriteOptions = {},
   ): Promise<T> {
     const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
-    const stored = await (usesReserve ? writer.gatherIntoReserve(parts, storageClass) : writer.gather(parts, storageClass));
+    const stored = await (usesReserve ? writer.gatherIntoReserve(parts, storageClass, compresses) : writer.gather(parts, storageClass));
     const { blob } = stored.location;
     const writeBackId = newWriteBackId();
     try {
@@ -184,7 +191,7 @@ export class BlobRewriter {
     return bytes;
   }
 
-  async #readAll(sources: readonly Source[], content: Buffer): Promise<{ copies: Copy[] } & Omit<Rewritten, 'extentBytes'>> {
+  async #readAll(sources: readonly Source[], content: Buffer): Promise<{ copies: Copy[] } & Omit<Rewritten, 'extentBytes' | 'diskBytes'>> {
     const copies: Copy[] = [];
     let blobBytes = 0;
     let unreadable: string | undefined;

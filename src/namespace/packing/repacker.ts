@@ -33,7 +33,10 @@ import { type Group, SparseBlobs } from './sparse-blobs.js';
 export interface RepackerOptions extends RewriterOptions, Pick<CoreParts, 'space' | 'tasks' | 'stopped'> {}
 
 /** The content that a rewrite has copied, and the space that it gains on the disks. */
-type Gain = Pick<Group, 'bytes' | 'gainBytes'>;
+interface Gain {
+  readonly bytes: number;
+  readonly gainBytes: number;
+}
 
 /** Is called after each rewrite. It may wait or throw. */
 export type AfterGroup = (gain: Gain) => Promise<void>;
@@ -270,10 +273,10 @@ export class Repacker {
     return undefined;
   }
 
-  async #rewrite(run: Run, { sources, storageClass, bytes, gainBytes }: Group): Promise<Gain | 'full' | 'offline'> {
+  async #rewrite(run: Run, { sources, storageClass, bytes, oldBytes, isCompressed }: Group): Promise<Gain | 'full' | 'offline'> {
     const { meter, clock, metadataStore } = this.#options;
     const startMs = clock.monotonicMs();
-    const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true };
+    const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true, compresses: isCompressed };
     let rewritten: Rewritten;
     try {
       rewritten = await this.#rewriter.rewrite(sources, metadataStore.classes.get(storageClass).number, options);
@@ -282,13 +285,14 @@ export class Repacker {
       if (thrown instanceof LackingShards) return 'offline';
       throw asOperatingError(thrown);
     }
-    const { unreadable, unreadableBlobs, blobBytes } = rewritten;
+    const { unreadable, unreadableBlobs, blobBytes, diskBytes } = rewritten;
     if (unreadable !== undefined) this.#unreadableReason = unreadable;
     for (const blob of unreadableBlobs) this.#sparse.skip(blob);
     run.unreadableBlobs += unreadableBlobs.length;
     run.blobs += sources.length - unreadableBlobs.length;
     for (const { blob } of sources) await meter.measureIfOutdated(blob);
-    const gain = { bytes: blobBytes, gainBytes: Math.floor((gainBytes * blobBytes) / bytes) };
+    const emptiedBytes = Math.floor((oldBytes * blobBytes) / bytes);
+    const gain = { bytes: blobBytes, gainBytes: Math.max(0, emptiedBytes - diskBytes) };
     this.#batch.gainBytes += gain.gainBytes;
     this.#batch.ms += clock.monotonicMs() - startMs;
     return gain;

@@ -11,7 +11,7 @@ import { type BlobUsage, parseSparseBlobKey, sparseBlobKey } from '../../index/s
 import { ownUsesOf } from '../content/kept-blobs.js';
 import type { CoreParts } from '../inodes/core-parts.js';
 import { CONVERT_EXTENTS_MAX, REPACK_EXAMINED_MAX, REPACK_RANKS, REPACK_RETRY_MS } from '../limits.js';
-import { diskBytesOf, rankOf, repackedBytesMin } from '../transactions/blob-usage.js';
+import { diskBytesOf, rankOf, repackedBytesMin, storedBytesOf } from '../transactions/blob-usage.js';
 import { usageOf } from '../transactions/usage-change.js';
 import type { Meter } from '../usage/meter.js';
 import { sourceOf, type Source } from './blob-rewriter.js';
@@ -27,8 +27,10 @@ export interface Group {
   readonly sources: readonly Source[];
   /** The content of the new blob. */
   readonly bytes: number;
-  /** The space on the disks that the rewrite is expected to gain. */
-  readonly gainBytes: number;
+  /** The space that the old blobs take on the disks. */
+  readonly oldBytes: number;
+  /** Some of them are compressed. */
+  readonly isCompressed: boolean;
 }
 
 /** Limits the choice. */
@@ -108,10 +110,13 @@ export class SparseBlobs {
   /** Returns undefined if the new blob would take nearly as much space as the old ones. */
   #groupOf(storageClass: number, chosen: readonly Candidate[]): Group | undefined {
     const oldBytes = sumOf(chosen, ({ usage }) => usage.liveDiskBytes + usage.historyDiskBytes + usage.sparseDiskBytes);
-    const storedBytes = sumOf(chosen, ({ source, usage }) => (source.bytes * usage.storedBytes) / usage.contentBytes);
+    const storedBytes = sumOf(chosen, ({ source, usage }) => storedBytesOf(usage, source.bytes));
     const gainBytes = oldBytes - diskBytesOf(this.options.metadataStore.classes.get(storageClass), storedBytes);
     if (chosen.length === 0 || gainBytes * 2 * REPACK_RANKS < oldBytes) return undefined;
-    return { storageClass, sources: chosen.map(({ source }) => source), bytes: sumOf(chosen, ({ source }) => source.bytes), gainBytes };
+    const sources = chosen.map(({ source }) => source);
+    const bytes = sumOf(chosen, ({ source }) => source.bytes);
+    const isCompressed = chosen.some(({ usage }) => usage.storedBytes < usage.contentBytes);
+    return { storageClass, sources, bytes, oldBytes, isCompressed };
   }
 
   async *#candidates(choice: Choice): AsyncGenerator<Candidate, void, undefined> {

@@ -1,6 +1,7 @@
 /** Computes how much of a blob extents cover, what space that takes, and what a repack would gain. These are pure functions. */
 import { contentBytesOf, type Location } from '../../base/data/location.js';
 import type { BlobUsage, SpaceTotals } from '../../index/schema/usage-rows.js';
+import { isCompressed } from '../../storage/codec/layout.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { REPACK_RANKS, REPACKED_SHARD_BYTES_MIN } from '../limits.js';
 
@@ -37,7 +38,8 @@ export function emptyCoverage(location: Location): Coverage | undefined {
   const { k, m, bytes, storageClass = 0 } = location;
   if (k === 0 || bytes === 0) return undefined;
   const sizes = { storedBytes: bytes, contentBytes: contentBytesOf(location) };
-  return { state: 'plain', storageClass, k, m, ...sizes, liveBytes: 0, historyBytes: 0, elsewhereBytes: 0 };
+  const state = isCompressed(location) ? 'measured' : 'plain';
+  return { state, storageClass, k, m, ...sizes, liveBytes: 0, historyBytes: 0, elsewhereBytes: 0 };
 }
 
 /** Returns the space that a blob of this stored size takes on all its disks. */
@@ -50,10 +52,15 @@ export function repackedBytesMin(k: number, blobBytesMax: number): number {
   return Math.min(k * REPACKED_SHARD_BYTES_MIN, blobBytesMax / 2);
 }
 
+/** Estimates the stored size of this much of the content that is in use. */
+export function storedBytesOf({ storedBytes, scaledBytes = storedBytes, contentBytes }: Coverage, bytes: number): number {
+  return (bytes * scaledBytes) / contentBytes;
+}
+
 /** Returns the space that this much of a blob's content needs after a repack. Little content shares a blob with that of others. */
 function repackedDiskBytes(coverage: Coverage, usedBytes: number, blobBytesMax: number): number {
   const newBytes = Math.max(usedBytes, repackedBytesMin(coverage.k, blobBytesMax));
-  const storedBytes = (newBytes * coverage.storedBytes) / coverage.contentBytes;
+  const storedBytes = storedBytesOf(coverage, newBytes);
   return Math.ceil((diskBytesOf(coverage, storedBytes) * usedBytes) / newBytes);
 }
 

@@ -190,7 +190,8 @@ export class UsageChange {
 function firstCoverage(blob: BlobId, empty: Coverage, { ranges, liveBytes, savedBytes, outcome }: BlobChange): Coverage {
   const { once, repeatedly } = coveredBytes(ranges);
   const isExact = outcome === undefined && !isBorrowed(blob) && once > 0 && repeatedly === 0 && once === liveBytes + savedBytes;
-  if (isExact && Math.min(liveBytes, savedBytes) >= 0) return { ...empty, liveBytes, historyBytes: savedBytes };
+  const needsChunks = empty.state !== 'plain' && once < empty.contentBytes;
+  if (isExact && !needsChunks && Math.min(liveBytes, savedBytes) >= 0) return { ...empty, liveBytes, historyBytes: savedBytes };
   return { ...empty, state: 'outdated', liveBytes: empty.contentBytes };
 }
 

@@ -1,5 +1,6 @@
 /** Reads the extents of a blob from its back references, and derives the blob's figures from them. */
 import type { BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -8,6 +9,7 @@ import { pages } from '../../index/kv/pages.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 import { type BackReference, backReferenceRange, decodeBackReference } from '../../index/schema/usage-rows.js';
 import { versionLinkKey } from '../../index/schema/version-rows.js';
+import { isCompressed, Layout, Undecodable } from '../../storage/codec/layout.js';
 import { CONVERT_EXTENTS_MAX } from '../limits.js';
 import { type Coverage, coveredBytes, type WeightedRange } from '../transactions/blob-usage.js';
 
@@ -30,11 +32,14 @@ export function rangeOf({ extent: { blobOffset, bytes } }: BackReference): Weigh
 export interface MeasureOptions {
   /** False if the pool has never had an older version. */
   readonly hasVersions: boolean;
+  /** Without it, a blob counts as evenly compressed. */
+  readonly location?: Location | undefined;
   readonly clock: Pick<Clock, 'yield'>;
 }
 
 /** Returns the figures of a blob as this partition sees it. */
-export async function measure(from: Source, blob: BlobId, empty: Coverage, { hasVersions, clock }: MeasureOptions): Promise<Coverage> {
+export async function measure(from: Source, blob: BlobId, empty: Coverage, options: MeasureOptions): Promise<Coverage> {
+  const { hasVersions, location, clock } = options;
   const references = await backReferencesOf(from, blob, clock);
   // A repack could not hold all of its extents in memory.
   if (references.length === CONVERT_EXTENTS_MAX) return { ...empty, state: 'measured', liveBytes: empty.contentBytes, historyBytes: 0 };
@@ -47,6 +52,28 @@ export async function measure(from: Source, blob: BlobId, empty: Coverage, { has
   }
   const all = coveredBytes(references.map(rangeOf));
   const live = coveredBytes(present.filter(({ ino }) => !versions.has(ino)).map(rangeOf));
-  const state = all.repeatedly === 0 && versions.size === 0 ? 'plain' : 'measured';
-  return { ...empty, state, liveBytes: live.once, historyBytes: all.once - live.once };
+  const state = all.repeatedly === 0 && versions.size === 0 ? empty.state : 'measured';
+  const coverage = { ...empty, state, liveBytes: live.once, historyBytes: all.once - live.once };
+  const layout = location && compressedLayoutOf(location);
+  if (layout === undefined || all.once === 0) return coverage;
+  const stored = coveredBytes(references.map((reference) => storedRangeOf(layout, reference)));
+  const storedShare = stored.once / layout.trailerAt;
+  const contentShare = all.once / empty.contentBytes;
+  return { ...coverage, scaledBytes: Math.max(1, Math.round((empty.storedBytes * storedShare) / contentShare)) };
+}
+
+/** Returns undefined if the blob is not compressed. Reads and `check` report an encoding that is not valid. */
+function compressedLayoutOf(location: Location): Layout | undefined {
+  try {
+    return isCompressed(location) ? new Layout(location) : undefined;
+  } catch (thrown) {
+    if (thrown instanceof Undecodable) return undefined;
+    throw thrown;
+  }
+}
+
+function storedRangeOf(layout: Layout, { extent }: BackReference): WeightedRange {
+  const start = layout.storedBytesBefore(extent.blobOffset);
+  const end = layout.storedBytesBefore(extent.blobOffset + extent.bytes);
+  return { blobOffset: start, bytes: end - start, weight: 1 };
 }

@@ -106,7 +106,7 @@ export class Meter {
     const { metadataStore, clock } = this.options;
     const location = await attempt(() => metadataStore.locations.find(blob));
     const empty = location && emptyCoverage(location);
-    const options = { hasVersions: metadataStore.features.has('versions'), clock };
+    const options = { hasVersions: metadataStore.features.has('versions'), location, clock };
     // Other partitions cannot be asked within a transaction. They need not be if this one uses all of the blob or none of it.
     const own =
       empty && (await this.#isShared(metadataStore.index, blob)) ? await measure(metadataStore.index, blob, empty, options) : undefined;
@@ -118,7 +118,8 @@ export class Meter {
       const isShared = await this.#isShared(change, blob);
       const restBytes = Math.max(0, empty.contentBytes - ownBytesOf(coverage));
       const shared: Coverage = { ...coverage, state: 'measured', elsewhereBytes: Math.min(restBytes, elsewhereBytes ?? Infinity) };
-      change.usage.set(blob, isShared ? shared : coverage);
+      // The chunks that other partitions use are unknown.
+      change.usage.set(blob, isShared ? { ...shared, scaledBytes: undefined } : coverage);
     });
   }
 

@@ -106,6 +106,15 @@ export class Layout {
     return this.#offsets?.[chunk] ?? this.#contentAt(chunk) + chunk * this.#tagBytes;
   }
 
+  /** Estimates the stored size of the content before an offset. The content of one chunk counts as evenly compressed. */
+  storedBytesBefore(offset: number): number {
+    if (offset >= this.encoding.contentBytes) return this.trailerAt;
+    const chunk = Math.floor(offset / this.chunkBytes);
+    const start = this.#contentAt(chunk);
+    const share = (offset - start) / (this.#contentAt(chunk + 1) - start);
+    return this.offsetOf(chunk) + share * (this.offsetOf(chunk + 1) - this.offsetOf(chunk));
+  }
+
   /** Describes the chunks from `first` up to, but not including, `end`. */
   chunks(first: number, end: number): Chunks {
     const table = this.#offsets ? this.#table.subarray(ENTRY_BYTES * first, ENTRY_BYTES * end) : NO_BYTES;
