@@ -90,8 +90,8 @@ export const REBUILD_PLAN_MS = 30_000;
 export const UNEVEN_POLL_MS = 60_000;
 /** A rebalance reads the rows of all blobs, so it starts by itself only if it may gain this share of the usable space. */
 export const UNEVEN_SHARE_MIN = 0.02;
-/** A rebuild begins only if it leaves this share of the remaining disks to the users. */
-export const REBUILD_FREE_SHARE = 0.05;
+/** A write may search all blobs in vain for shards to move. No other write then does so for this many times as long. */
+export const SPREAD_REST_FACTOR = 20;
 
 /** How often the error counts of the disks are recorded, if they have changed. A crash forgets the errors of at most this time. */
 export const DISK_ERRORS_SAVE_MS = 10_000;

@@ -3,6 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { DAY_SECONDS, KiB, MiB } from '../../src/base/limits.js';
 import { backupCopies } from '../../src/durability/recover/index-backup-order.js';
+import { PoolSurvival } from '../../src/monitoring/status/pool-survival.js';
 import type { Rebuild } from '../../src/pool/jobs/dead-disks.js';
 import type { Pool } from '../../src/pool/pool.js';
 import type { ControlRequest } from '../../src/admin/operations.js';
@@ -61,6 +62,14 @@ class Scene {
     return name;
   }
 
+  async freeBytes(): Promise<number> {
+    return (await this.within(this.pool.storage.capacity(true))).usableFreeBytes;
+  }
+
+  async fill(leftBytes: number): Promise<void> {
+    while ((await this.freeBytes()) > leftBytes) await this.write();
+  }
+
   pass(minutes: number): Promise<void> {
     return this.world.time.pass(minutes * MINUTE_MS);
   }
@@ -79,6 +88,11 @@ class Scene {
 
   async rebuildOf(disk: number): Promise<Rebuild | undefined> {
     return this.pool.deadDisks.rebuildOf(disk, await this.within(this.pool.contents.current()));
+  }
+
+  /** A simulated power cut undoes unsynced holes even if their space is used again, and a full disk then holds more than its size. */
+  syncHoles(): void {
+    for (const { number } of this.world.membership.members) this.world.medium(number).syncAll();
   }
 
   /** Reads all files after a power cut, so that no cache has them. */
@@ -225,25 +239,67 @@ for (const restarts of [false, true])
 
 await t.test('a pool that has filled up while a disk was away makes that disk usable', async (t) => {
   const scene = await Scene.create({ disks: 4, capacityMiB: 16, rebuildAfterMs: 0 }, 0);
-  const freeBytes = async (): Promise<number> => (await scene.within(scene.pool.storage.capacity(true))).usableFreeBytes;
   const rebalances = (): number => scene.pool.jobs.history('rebalance').length;
   const fillWithoutDisk = async (leftBytes: number): Promise<void> => {
     scene.pull(4);
     await scene.pass(0.5);
-    while ((await freeBytes()) > leftBytes) await scene.write();
+    await scene.fill(leftBytes);
     scene.plug(4);
     await scene.pass(3);
   };
   await fillWithoutDisk(8 * MiB);
   t.equal(rebalances(), 0, 'nothing moves while the pool has room');
   await fillWithoutDisk(MiB / 2);
-  t.ok((await freeBytes()) > 6 * MiB);
-  while ((await freeBytes()) > MiB / 2) await scene.write();
+  t.ok((await scene.freeBytes()) > 6 * MiB);
+  await scene.fill(MiB / 2);
   await scene.pass(3);
   t.equal(rebalances(), 1, 'nothing moves in a pool that is evenly full');
-  // A simulated power cut undoes unsynced holes even if their space is used again, which no real file system does.
-  for (const disk of [1, 2, 3, 4]) scene.world.medium(disk).syncAll();
+  scene.syncHoles();
   t.same(await scene.unreadable(), []);
+});
+
+await t.test('a write waits for the room of a disk that has just returned', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16, rebuildAfterMs: 0 }, 0);
+  scene.pull(4);
+  await scene.pass(0.2);
+  await scene.fill(MiB);
+  scene.plug(4);
+  await scene.pass(0.2);
+  for (let file = 0; file < 24; file++) await scene.write();
+  t.same(scene.pool.jobs.history('rebalance'), []);
+  scene.syncHoles();
+  t.same(await scene.unreadable(), []);
+});
+
+await t.test('a full pool is rebuilt on an empty disk of the same size', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16, rebuildAfterMs: 0 }, 0);
+  scene.pull(4);
+  await scene.pass(0.2);
+  await scene.fill(MiB / 2);
+  scene.pull(3);
+  scene.plug(4);
+  // Other programs take the rest of a disk that gets no shard.
+  scene.world.medium(1).capacityBytes -= MiB / 2;
+  await scene.within(scene.pool.changeSettings({ rebuildAfterMs: MINUTE_MS }));
+  await scene.pass(2);
+  t.same(await scene.rebuildOf(3), { state: 'rebuilt' });
+});
+
+await t.test('an emptied disk is no loss for a class that fits, although a wider one does not', async (t) => {
+  const scene = await Scene.create();
+  await scene.ask({ verb: 'class-define', name: 'SAFE', code: '2+2' });
+  scene.pull(1);
+  await scene.pass(2);
+  scene.pull(2);
+  await scene.pass(0.3);
+  const counted = await scene.within(scene.pool.contents.current({ waits: true }));
+  const damaged = { endangered: 0, lost: 0, spare: new Map<number, number>() };
+  const survival = new PoolSurvival(scene.pool, { lost: [1, 2], shared: [], counted, damaged, borrowedLack: 0, isConverting: false });
+  const weakest = scene.pool.namespace.classes.defined.all().map((row) => survival.weakestOf(row));
+  t.same(weakest, [
+    { m: 1, lost: 1 },
+    { m: 2, lost: 1 },
+  ]);
 });
 
 await t.test('a rebuild waits for the repacker, when a write has taken its room', async (t) => {

@@ -220,6 +220,8 @@ export interface DiskContent {
   shards: number;
   /** The total size of their records. */
   bytes: number;
+  /** The part of that which belongs to other classes than the standard one, by their numbers. */
+  classBytes?: Record<string, number> | undefined;
 }
 
 /**
@@ -266,12 +268,17 @@ export async function measureDisks(
       totals.storedBytes += location.bytes;
       if (isCompressed(location)) totals.compressedBlobs++;
       const bytes = recordBytesOf(location.bytes, location.k);
+      const { storageClass = 0 } = location;
       if (codes !== undefined) codes.add(location, bad).bytes += location.bytes;
       for (const { disk } of location.shards) {
         if (disk === 0) continue;
         const content = contents.get(disk) ?? { shards: 0, bytes: 0 };
         content.shards++;
         content.bytes += bytes;
+        if (storageClass !== 0) {
+          content.classBytes ??= {};
+          content.classBytes[storageClass] = (content.classBytes[storageClass] ?? 0) + bytes;
+        }
         contents.set(disk, content);
       }
     }

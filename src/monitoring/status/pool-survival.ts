@@ -6,7 +6,7 @@ import type { CodeContent } from '../../durability/survey/code-tally.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
 import type { CountedContents } from '../../pool/jobs/disk-contents.js';
 import { describeNeed, disksOfClass } from '../../pool/members/class-disks.js';
-import { copiesOn, FailureDomains, indexSpread, newBlobsOn, type Spread } from '../../pool/members/survival.js';
+import { copiesOn, FailureDomains, indexSpread, newBlobsOn, spareOfNewBlobs, type Spread } from '../../pool/members/survival.js';
 import { mayVote } from '../../pool/members/voter-placement.js';
 import type { Pool } from '../../pool/pool.js';
 import type { Survival, SurvivalDetails } from '../api/class-report.js';
@@ -118,9 +118,21 @@ export class PoolSurvival {
     const isHolder = ({ role, state }: Member): boolean => role === 'data' && state !== 'active' && this.evidence.counted === undefined;
     const anywhere = copiesOn(members.filter(({ role }) => role === 'data')).disks;
     return [
-      { ...newBlobsOn(targets, row), disks: copiesOn([...targets, ...members.filter(isHolder)]).disks },
+      { ...newBlobsOn(targets, row), disks: copiesOn([...this.#withoutReplaced(targets, row), ...members.filter(isHolder)]).disks },
       ...codes.map((code) => ({ ...code, disks: code.isBorrowed ? anywhere : code.disks, spare: code.m - lacking(code) })),
     ];
+  }
+
+  /** Leaves out the dead disks whose place in new blobs the others take. The count tells which older blobs still have shards on them. */
+  #withoutReplaced(targets: readonly Member[], row: ClassRow): readonly Member[] {
+    const { counted, lost } = this.evidence;
+    if (counted === undefined || counted.damagedRows > 0) return targets;
+    const { absent } = this.pool.deadDisks;
+    const left = targets.filter(({ number }) => !lost.includes(number) && !absent.includes(number));
+    const lackingShards = row.m - spareOfNewBlobs(targets, row, left);
+    const replacedMax = Math.max(0, targets.length - left.length - lackingShards);
+    const replaced = targets.filter(({ number }) => absent.includes(number)).slice(0, replacedMax);
+    return targets.filter((member) => !replaced.includes(member));
   }
 
   #classNow(row: ClassRow, domains: FailureDomains): number {

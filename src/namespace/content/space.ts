@@ -63,6 +63,8 @@ export class Space {
   segmentReclaimer: Reclaimer = async () => false;
   /** Repacks sparse blobs. The repacker sets it. */
   repacker: (need: Need) => Promise<boolean> = async () => false;
+  /** Moves shards to the disks that have more room than they can use. The pool sets it. */
+  spreader: (need: Need) => Promise<boolean> = async () => false;
   /** Has the other partitions of a cluster reclaim their space, which lies on the same stores. */
   othersReclaimer: Reclaimer = async () => false;
   /** By class, the sparse space on the disks that lies in unreadable blobs. It counts as live. The repacker sets it. */
@@ -208,7 +210,8 @@ export class Space {
     const movesData = need !== undefined && this.#lacks(need);
     if (movesData && (await this.#gainBy(this.segmentReclaimer))) return true;
     if (movesData && (await this.repacker(need))) return true;
-    return this.freeKept();
+    if (await this.freeKept()) return true;
+    return movesData && this.spreader(need);
   }
 
   /** False if only the index lacks room. */

@@ -144,7 +144,10 @@ export class DeadDisks implements DeadShards {
     const { namespace, storage } = this.#options;
     const { name } = namespace.classes.defined.get(location.storageClass);
     const roomBytes = storage.roomBytes();
-    const withRoom = { ...this.#scene, isWritable: (other: DiskNumber) => (roomBytes.get(other) ?? 0) > 0 };
+    const scene = this.#scene;
+    // The disks that have the blob's other shards need no room.
+    const hasShard = (disk: DiskNumber): boolean => scene.isWritable(disk) && location.shards.some((place) => place.disk === disk);
+    const withRoom = { ...scene, isWritable: (disk: DiskNumber) => hasShard(disk) || (roomBytes.get(disk) ?? 0) > 0 };
     const dead = this.shardsOf(location).flatMap((shard) => location.shards[shard]?.disk ?? []);
     return dead.every((disk) => rebuildObstacles(withRoom, disk).every((each) => each.name !== name));
   }
@@ -284,7 +287,26 @@ export class DeadDisks implements DeadShards {
       reclaimableBytes.set(name, sparseDiskBytes + keptDiskBytes);
     }
     await storage.capacity();
-    return { contents: disks, roomBytes: storage.roomBytes(), reclaimableBytes };
+    return { shardBytes: this.#bytesByClass(disks), roomBytes: storage.roomBytes(), reclaimableBytes };
+  }
+
+  #bytesByClass(disks: CountedContents['disks']): DiskUse['shardBytes'] {
+    const byClass = new Map<string, Map<DiskNumber, number>>();
+    const add = (storageClass: number, disk: DiskNumber, bytes: number): void => {
+      const { name } = this.#options.namespace.classes.defined.get(storageClass);
+      const byDisk = byClass.get(name) ?? new Map<DiskNumber, number>();
+      byDisk.set(disk, (byDisk.get(disk) ?? 0) + bytes);
+      byClass.set(name, byDisk);
+    };
+    for (const [disk, content] of disks) {
+      let standardBytes = content.bytes;
+      for (const [storageClass, bytes] of Object.entries(content.classBytes ?? {})) {
+        add(Number(storageClass), disk, bytes);
+        standardBytes -= bytes;
+      }
+      add(0, disk, standardBytes);
+    }
+    return byClass;
   }
 
   /** Names the work for heal. It differs after a run that has made progress, because another run may make more. */

@@ -38,7 +38,7 @@ const passesSchema = v.object({
     v.optional(
       v.object({
         ...{ damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet },
-        disks: byDisk(v.object({ shards: count, bytes: count })),
+        disks: byDisk(v.object({ shards: count, bytes: count, classBytes: v.optional(v.record(v.string(), count)) })),
         codes: v.array(
           v.object({ storageClass: count, m: count, lacking: count, isBorrowed: flag, bytes: count, disks: diskSet, zoneShards: count }),
         ),

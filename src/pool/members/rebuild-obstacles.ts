@@ -2,10 +2,16 @@
 import type { DiskNumber } from '../../base/data/ids.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { Member } from '../../disk/identity/membership.js';
-import type { DiskContent } from '../../durability/survey/survey.js';
 import { shardBytesThatFit } from '../../storage/disks/capacity.js';
-import { REBUILD_FREE_SHARE } from '../limits.js';
-import { describeNeed, disksOfClass, remaindersWithout, shortageText, type ClassRemainder, type Grouping } from './class-disks.js';
+import {
+  describeNeed,
+  disksOfClass,
+  remaindersWithout,
+  shortageText,
+  type ClassNeed,
+  type ClassRemainder,
+  type Grouping,
+} from './class-disks.js';
 import { newBlobsOn } from './survival.js';
 
 /** Why the shards of one class cannot be rebuilt. */
@@ -26,7 +32,8 @@ export interface RebuildScene {
 
 /** The space of the disks, as it was measured. */
 export interface DiskUse {
-  readonly contents: ReadonlyMap<DiskNumber, DiskContent>;
+  /** The size of the shards on each disk, by the name of their class. */
+  readonly shardBytes: ReadonlyMap<string, ReadonlyMap<DiskNumber, number>>;
   /** The free bytes of each online disk, without its reserve. */
   readonly roomBytes: ReadonlyMap<DiskNumber, number>;
   /** The space on the disks that the repacker frees in each class as the rebuild uses up the room, by the name of the class. */
@@ -50,17 +57,31 @@ export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: Di
   });
 }
 
-/**
- * Compares all shards on the disks of a class with what the remaining ones can hold under its code and their zones. The shards of other
- * classes count as if they were its own.
- */
+/** Returns the room that the shards of a class lack on the remaining disks. */
 function lackingBytes({ grouping, members }: RebuildScene, { need, left }: ClassRemainder, use: DiskUse): number {
-  const { contents, roomBytes, reclaimableBytes } = use;
-  const bytesOn = (disk: DiskNumber): number => contents.get(disk)?.bytes ?? 0;
   const targets = disksOfClass(grouping, need, members);
+  const gone = targets.filter((member) => !left.includes(member));
+  const bytesOn = (disks: readonly Member[], { name }: ClassNeed): number =>
+    sum(disks.map(({ number }) => use.shardBytes.get(name)?.get(number) ?? 0));
+  const roomOn = ({ number }: Member): number => use.roomBytes.get(number) ?? 0;
+  const movingBytes = bytesOn(gone, need);
+  if (movingBytes === 0) return 0;
+
+  // The code and the zones may keep the class from using all of the room.
   const shards = need.k + need.m;
-  const storedBytes = targets.reduce((sum, { number }) => sum + bytesOn(number), 0);
-  const sized = left.map(({ number, zone }) => ({ disk: number, zone, bytes: bytesOn(number) + (roomBytes.get(number) ?? 0) }));
+  const sized = left.map((member) => ({ disk: member.number, zone: member.zone, bytes: bytesOn([member], need) + roomOn(member) }));
   const capacityBytes = shards * shardBytesThatFit(sized, shards, newBlobsOn(targets, need).zoneShards);
-  return Math.ceil(storedBytes - (reclaimableBytes.get(need.name) ?? 0) - (1 - REBUILD_FREE_SHARE) * capacityBytes);
+  const lackAloneBytes = bytesOn(targets, need) - capacityBytes;
+
+  // The classes on these disks share the room, and those with less to rebuild come first.
+  const sharers = grouping.all().filter(({ group }) => need.group === '' || group === need.group);
+  const firstBytes = sharers.map((other) => bytesOn(gone, other)).filter((bytes) => bytes <= movingBytes);
+  const lackTogetherBytes = sum(firstBytes) - sum(left.map(roomOn));
+
+  const reclaimableBytes = sum(sharers.map(({ name }) => use.reclaimableBytes.get(name) ?? 0));
+  return Math.floor(Math.max(lackAloneBytes, lackTogetherBytes) - reclaimableBytes);
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
 }

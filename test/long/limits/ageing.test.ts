@@ -8,6 +8,7 @@ import { MiB } from '../../../src/base/limits.js';
 import { liveALifetime } from '../../support/ageing/lifetime.js';
 import { mountedDrive } from '../../support/ageing/mounted-drive.js';
 import { TestPool, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
 const DISKS = 7;
@@ -64,7 +65,12 @@ t.test('a pool that is nearly full and never idle', async (t) => {
       pause: () => Promise.resolve(),
     },
     SEED,
-  );
+  ).catch(async (error: unknown) => {
+    const sizes = await run('du', ['-k', '-d', '1', ...pool.disks], { mayFail: true });
+    const log = await pool.daemonLog();
+    t.comment([sizes.stdout, ...log.filter((line) => !line.includes('index backup')).slice(-30)].join('\n'));
+    throw error;
+  });
   t.match(await pool.ostraka(['check', pool.name], { mayFail: true }), { code: 0 });
   t.match(await s3.status(), { disks_may_fail: 2 });
 });
