@@ -13,6 +13,7 @@ import { isDirectory, S_IFDIR } from '../namespace/api/modes.js';
 import type { Ino } from '../namespace/api/namespace.js';
 import type { ObjectChangeFeed, Outdated } from '../namespace/api/object-change-feed.js';
 import { ObjectError, type Bucket } from '../namespace/api/object-store.js';
+import type { Space } from '../namespace/content/space.js';
 import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import { exemptFromLocks } from '../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../namespace/transactions/metadata-store.js';
@@ -22,6 +23,7 @@ export interface ObjectChangesOptions {
   readonly metadataStore: MetadataStore;
   readonly activeInodes: ActiveInodes;
   readonly activity: Pick<Activity, 'during'>;
+  readonly space: Pick<Space, 'paceDeletion'>;
   readonly now: () => Time;
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;
@@ -106,6 +108,9 @@ export class ObjectChanges implements ObjectChangeFeed {
 
   async run<T>(body: Body<T>): Promise<T> {
     return this.#options.activity.during(async () => {
+      // A change that adds data has waited for room already.
+      const pause = this.#options.space.paceDeletion();
+      if (pause !== undefined) await pause;
       const progress = { hasRead: false };
       const value = await this.commit((change, now) => {
         progress.hasRead = true;

@@ -34,7 +34,7 @@ export type PoolSnapshotsOptions = RestoreParts & {
   readonly activeInodes: ActiveInodes;
   readonly scheduler: CommitScheduler;
   readonly writeBack: Pick<WriteBack, 'room'>;
-  readonly space: Pick<Space, 'indexHasRoom'>;
+  readonly space: Pick<Space, 'indexHasRoom' | 'makeIndexRoom'>;
   readonly tasks: Supervisor;
   /** See `NamespaceOptions`. */
   readonly nodesKnow?: ((feature: 'full-snapshots') => Promise<boolean>) | undefined;
@@ -83,6 +83,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     });
     this.#set = options.metadataStore.snapshots;
     this.#set.indexHasRoom = () => options.space.indexHasRoom;
+    this.#set.makeIndexRoom = () => options.space.makeIndexRoom();
     this.#release = new SnapshotRelease(options.metadataStore, options.clock, options.stopped);
   }
 

@@ -74,10 +74,10 @@ export class BlobWriter {
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOSPC')) throw thrown;
         // The disks have refused the blob, whatever the last measurement says.
-        const roomBytes = this.#space.blobRoomOf(storageClass);
-        const hasGained = await this.#space.reclaim({ bytes: Math.max(data.length, roomBytes + 1), storageClass });
-        // Another writer's work may have made the room.
-        const fitsNow = roomBytes < data.length && this.#space.blobRoomOf(storageClass) >= data.length;
+        const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
+        const hasGained = await this.#space.reclaim({ bytes, storageClass });
+        // Other work, or a new measurement, may have shown that much room. Nothing was reclaimed then, so the disks are asked again.
+        const fitsNow = this.#space.blobRoomOf(storageClass) >= bytes;
         if (!hasGained && !fitsNow) throw thrown;
       }
   }

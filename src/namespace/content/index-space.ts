@@ -4,13 +4,15 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
-import { REPLICA_STALL_MS } from '../../base/limits.js';
+import { KiB, REPLICA_STALL_MS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { Storage } from '../../storage/api/storage.js';
 
 /** Disk space for each byte of a log entry: once in the log, and twice in a replica whose pages are half full. */
 const GROWTH_FACTOR = 3;
 const POLL_MS = 50;
+/** The log entries of deletions that may wait for the replicas of a full index. They and SQLite's journal fit in a small disk's margin. */
+const FULL_BACKLOG_BYTES_MAX = 512 * KiB;
 
 export class IndexSpace {
   readonly #index: IndexStore;
@@ -40,6 +42,10 @@ export class IndexSpace {
   /** True if there is room even after the backlog has reached the disks. */
   get available(): boolean {
     return this.#measuredBytes > GROWTH_FACTOR * (this.#index.appendedBytes - this.#appliedBytes);
+  }
+
+  get hasLongBacklog(): boolean {
+    return this.#index.appendedBytes - this.#index.appliedBytes > FULL_BACKLOG_BYTES_MAX;
   }
 
   async measure(): Promise<void> {

@@ -211,7 +211,9 @@ export class Space {
     if (movesData && (await this.#gainBy(this.segmentReclaimer))) return true;
     if (movesData && (await this.repacker(need))) return true;
     if (await this.freeKept()) return true;
-    return movesData && this.spreader(need);
+    if (movesData && (await this.spreader(need))) return true;
+    // A background task may have done the work that these steps were about to do.
+    return movesData && this.freeDeleted();
   }
 
   /** False if only the index lacks room. */
@@ -283,6 +285,18 @@ export class Space {
   /** True if the index may grow, by the last measurement. */
   get indexHasRoom(): boolean {
     return this.freeBytesOf() > 0 || this.#indexSpace.available;
+  }
+
+  /** Reclaims space until the index may grow, and resolves with false if it cannot. The repacker may have taken that room for a while. */
+  async makeIndexRoom(): Promise<boolean> {
+    let hasGained = true;
+    while (hasGained && !this.indexHasRoom) hasGained = await this.reclaim({ bytes: 1, storageClass: undefined });
+    return this.indexHasRoom;
+  }
+
+  /** Makes a deletion wait for the replicas while the index is full, because its log entries take room until they are applied. */
+  paceDeletion(): Promise<unknown> | undefined {
+    return this.indexHasRoom || !this.#indexSpace.hasLongBacklog ? undefined : this.#indexSpace.awaitBacklog();
   }
 
   /** Returns why nothing can be stored in a class, if that is not a lack of space. */

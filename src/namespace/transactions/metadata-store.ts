@@ -39,7 +39,7 @@ import { OwnerQuotas } from './owner-quotas.js';
 import { Quotas } from './quotas.js';
 import { guardMirrors } from './mirror-guard.js';
 import { MirrorSet } from './mirror-set.js';
-import { SaveFirst } from './row-saver.js';
+import { NoRoomToSave, SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
 import { SplitBuckets } from './split-buckets.js';
 import type { BlobSizes } from './usage-change.js';
@@ -213,7 +213,14 @@ export class MetadataStore {
   }
 
   #change<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
-    return this.#mutex.run(() => this.#changeLocked(body, cleansUp));
+    const result = this.#mutex.run(() => this.#changeLocked(body, cleansUp));
+    if (cleansUp || this.snapshots.newestId === 0 || !(result instanceof Promise)) return result;
+    // The wait is outside the lock, which the work that makes room needs (I18).
+    return result.catch(async (error: unknown) => {
+      const isRepeated = error instanceof NoRoomToSave && (await this.snapshots.makeIndexRoom());
+      if (!isRepeated) throw error;
+      return this.#change(body, cleansUp);
+    });
   }
 
   #changeLocked<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {

@@ -20,6 +20,13 @@ const ENTRY_BYTES_MAX = LOG_ENTRY_BYTES_MAX - CHANGE_STEP_BYTES;
 /** Only an object's list of parts and a bucket's settings can be larger. */
 const SMALL_ROW_BYTES_MAX = 65 * KiB;
 
+/** Abandons a transaction until the index may grow again. */
+export class NoRoomToSave extends OperatingError {
+  constructor() {
+    super('ENOSPC', 'the pool is too full to save the change for its snapshots', { hint: 'Delete a snapshot, or add a disk.' });
+  }
+}
+
 /** Abandons a transaction until a transaction of its own has saved a row. Saving a row before it changes alters no snapshot. */
 export class SaveFirst extends OperatingError {
   constructor(readonly key: Buffer) {
@@ -43,17 +50,14 @@ export class RowSaver {
 
   /**
    * Runs after the transaction's last write.
-   * @throws OperatingError ENOSPC if a row must be saved, and `hasRoom` is false; SaveFirst, always as a rejection
+   * @throws NoRoomToSave if a row must be saved, and `hasRoom` is false; SaveFirst; both always as a rejection
    */
   save(committed: Pick<IndexStore, 'get'>, tx: Transaction, hasRoom: boolean): Awaitable<void> {
     return each(this.#keys.values(), (key) =>
       when(this.snapshots.hasSaved(key), (isSaved) => {
         if (isSaved) return;
         // Deleting a file that no snapshot has changes its quota too, and must work. A pool has few quotas, and their rows are small.
-        if (!hasRoom && key[0] !== TABLES.quota)
-          throw new OperatingError('ENOSPC', 'the pool is too full to save the change for its snapshots', {
-            hint: 'Delete a snapshot, or add a disk.',
-          });
+        if (!hasRoom && key[0] !== TABLES.quota) return Promise.reject(new NoRoomToSave());
         return when(committed.get(key), (old) => this.#put(tx, key, encodeSavedRow(old)));
       }),
     );

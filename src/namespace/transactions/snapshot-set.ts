@@ -44,6 +44,8 @@ export class SnapshotSet {
   onPackable: (key: Buffer, bytes: number) => void = () => undefined;
   /** Returns false if the disks have only the room left that deletions need. */
   indexHasRoom: () => boolean = () => true;
+  /** See `Space.makeIndexRoom`. */
+  makeIndexRoom: () => Promise<boolean> = async () => false;
   /** The id of the first full snapshot. It needs the rows that are saved for all later ones, even for one whose own row was lost. */
   #firstFullId = Infinity;
   /** Nothing is saved under a higher id. Rows may stay under the id of a snapshot that is gone. */

@@ -200,7 +200,7 @@ export class Services {
     this.#resumePasses();
     this.#collector.start();
     this.#options.namespace.space.reclaimer = () => this.#freeDeleted();
-    this.#options.namespace.space.segmentReclaimer = async () => (await this.#compactor.emptyOneSegment()) && this.#collector.reclaim();
+    this.#options.namespace.space.segmentReclaimer = () => this.#freeSegment();
     this.#options.namespace.space.keptReclaimer = async () => (await this.renewal.releaseNow()) && this.#collector.reclaim();
     this.#options.namespace.loans.onRecordsChanged(() => this.#searchAgain());
     this.renewal.start();
@@ -289,6 +289,13 @@ export class Services {
     this.#drainWanted = true;
     this.#wantHeal();
     this.#wake();
+  }
+
+  /** The collector's own task may free the segment first, so the result does not depend on what this call collects. */
+  async #freeSegment(): Promise<boolean> {
+    const isEmptied = await this.#compactor.emptyOneSegment();
+    if (isEmptied) await this.#collector.reclaim();
+    return isEmptied;
   }
 
   /** Stops after the steps in progress. The next daemon resumes the jobs. */

@@ -46,8 +46,7 @@ export class HashTable {
    */
   async record(blob: BlobId, mark: number, chunks: readonly ChunkPart[] = []): Promise<void> {
     const { metadataStore, space, clock } = this.parts;
-    while (!space.indexHasRoom)
-      if (!(await space.reclaim()) && !space.indexHasRoom) refuse('ENOSPC', 'the index has no room for hashes; delete data or add a disk');
+    if (!(await space.makeIndexRoom())) refuse('ENOSPC', 'the index has no room for hashes; delete data or add a disk');
     for (let at = 0; ; at += CHANGE_STEP_ROWS) {
       const isLast = at + CHANGE_STEP_ROWS >= chunks.length;
       await metadataStore.change(async (change) => {

@@ -44,6 +44,21 @@ void t.test('a restore works on a pool that overwrites have filled, as long as t
   test.equal(await codeOf(() => namespace.snapshots.restore(snapshot, ['file'], ['copy'])), 'ENOSPC');
 });
 
+void t.test('a change under a snapshot waits for room in the index, and fails only if none comes', async (test) => {
+  const { namespace, storage } = await openPool(test);
+  await writeFile(namespace, ROOT, 'file', pattern(100, 1));
+  await namespace.snapshots.create('one');
+  storage.indexRoom = 0;
+  await namespace.space.refresh(true);
+  test.equal(await codeOf(() => namespace.unlink(ROOT, 'file', root)), 'ENOSPC');
+  namespace.space.keptReclaimer = async () => {
+    storage.indexRoom = Infinity;
+    return true;
+  };
+  await namespace.unlink(ROOT, 'file', root);
+  test.equal(await namespace.lookup(ROOT, 'file'), undefined);
+});
+
 void t.test("a restore into the root does not hide the mount's own directory", async (test) => {
   const { namespace } = await openPool(test);
   const { ino: folder } = await namespace.mkdir(ROOT, 'folder', 0o755, root);
