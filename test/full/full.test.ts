@@ -77,6 +77,8 @@ function expectedOf({ needs, versioned = [] }: Case, limit: Limit, variant: Vari
 async function holdings(pool: Pool, { mayChange }: Case): Promise<string> {
   await pool.namespace.idle();
   await collect(pool);
+  // The meter would otherwise change its rows in the background.
+  await pool.namespace.meter.catchUp();
   const { inodes, usedBytes } = pool.namespace.status();
   const totals = [inodes, usedBytes, pool.storage.blobs.size].join();
   if (mayChange !== undefined) return totals;

@@ -79,7 +79,7 @@ t.test('many files, most of them deleted: space and files come back', async (tes
 });
 
 t.test('disks that can free only whole files: what was deleted right before a stop comes back in the next life', async (test) => {
-  const rig = await DurabilityRig.create(test, { disks: 3, k: 2, m: 1, segmentBytesMax: 64 * MiB });
+  const rig = await DurabilityRig.create(test, { disks: 3, k: 2, m: 1, segmentBytesMax: 64 * MiB, capacityBytes: 1024 * MiB });
   for (const disk of [1, 2, 3]) rig.pool.backend.medium(disk).wholeFiles = true;
   for (let file = 0; file < 10; file++) await rig.write(`f${file}`, 4 * MiB);
   await givenBack(rig);

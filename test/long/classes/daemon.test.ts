@@ -74,13 +74,13 @@ await t.test('a definition that the disks cannot hold is refused', async (t) => 
 await t.test('a file is converted to the code, the compression and the disks of its class', async (t) => {
   await ask({ verb: 'class-group', group: 'hdd', disks: ['4', '5', '6', disk(7)] });
   const change = await ask({ verb: 'class-define', name: 'cold', code: '2+2', compression: 9, disks: 'hdd' });
-  t.match(change, { name: 'COLD', created: true, converting: false, warnings: [/the index survives the loss of only 1 disk/] });
+  t.match(change, { name: 'COLD', created: true, converting: false, warnings: { length: 0 } }, 'the index has gained voters');
   await ask({ verb: 'class-set', ino: 1, name: 'cold' });
   t.match(await ended('convert'), { state: 'done', result: { files: 1, bytes: content.length, left: 0 } });
   for (const file of [ino, await writeFile(pool, 'b', content)]) t.same(await blobsOf(file), ['COLD 2+2 on 4,5,6,7']);
   t.match((await whereIs(pool, ino, 0)).blobs, [{ compressed: true }]);
   t.ok((await readFile(pool, 'a')).equals(content));
-  const classes = [{ name: 'STANDARD' }, { name: 'COLD', group: 'hdd', disks: 4, compression: 'zstd:9', survives: 1 }];
+  const classes = [{ name: 'STANDARD' }, { name: 'COLD', group: 'hdd', disks: 4, compression: 'zstd:9', survives: 2 }];
   t.match(await status(), { health: 'good', classes, awaiting_conversion: { files: 0, complete: true } });
 });
 

@@ -71,6 +71,8 @@ t.test('a pool that is nearly full and never idle', async (t) => {
     t.comment([sizes.stdout, ...log.filter((line) => !line.includes('index backup')).slice(-30)].join('\n'));
     throw error;
   });
-  t.match(await pool.ostraka(['check', pool.name], { mayFail: true }), { code: 0 });
+  // The dead disks are still members, so the command fails even without a finding.
+  const checked = await pool.ostraka(['check', pool.name, '--json'], { mayFail: true });
+  t.same((JSON.parse(checked.stdout) as { findings: unknown[] }).findings, []);
   t.match(await s3.status(), { disks_may_fail: 2 });
 });

@@ -311,7 +311,7 @@ void t.test('a sync looks at the segments that take records, not at all that wer
 void t.test(
   'disks that can free only whole files: what is freed is found by nobody, and goes with its segment, also from the one that takes records',
   async (t) => {
-    const rig = await simulatedRig({ ...shape, capacityBytes: 64 * MiB, segmentBytesMax: 64 * MiB });
+    const rig = await simulatedRig({ ...shape, capacityBytes: 128 * MiB, segmentBytesMax: 64 * MiB });
     for (const disk of [1, 2, 3, 4, 5, 6]) rig.backend.medium(disk).wholeFiles = true;
     const scanned = async (): Promise<string[]> => {
       const kinds: string[] = [];
@@ -325,7 +325,7 @@ void t.test(
     const { rawFreeBytes } = await rig.storage.capacity(true);
     t.equal(
       rawFreeBytes,
-      6 * 64 * MiB - written.reduce((sum, bytes) => sum + bytes),
+      6 * 128 * MiB - written.reduce((sum, bytes) => sum + bytes),
       'what was not set aside for records to come is not free twice',
     );
     for (const location of gone) await rig.storage.free(location);

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { environmentIn, killAllIn } from '../../../disk/s3/test-store.js';
 import { leaveNothing } from '../../janitor.js';
+import { detachOtherMounts } from '../../mount-namespace.js';
 import { mainProgram, type Teardown } from '../../pool.js';
 import { run, type RunResult } from '../../run.js';
 import { Network, type NetworkHost } from './network.js';
@@ -32,13 +33,14 @@ export class Machines {
     await mkdir(join(root, 'bin'));
     await script('bin/ostraka', `exec ${process.execPath} $NODE_WORDS ${mainProgram} "$@"`);
     await script('bin/ssh', `host=$1; shift; NODE_WORDS= exec ${root}/on-$host "$*"`);
+    await script('detach', detachOtherMounts(root));
     for (let number = 1; number <= count; number++) {
       const [name, place] = [`h${number}`, await network.addHost(number, join(root, 'network'))];
       const folder = machines.folder(name);
       machines.#places.set(name, place);
       await machines.destroy(name);
       const own = Object.entries(environmentIn(folder)).flatMap(([key, value]) => (/^OSTRAKA_\w+_DIR$/.test(key) ? `${key}=${value}` : []));
-      const mounts = `mount --bind ${root}/names /etc/hosts; mount --bind ${folder}/mnt /mnt; cd ${folder}`;
+      const mounts = `${root}/detach; mount --bind ${root}/names /etc/hosts; mount --bind ${folder}/mnt /mnt; cd ${folder}`;
       const shell = `unshare --mount sh -ec '${mounts}; exec bash -o pipefail -c "$0"' "$1"`;
       await script(`on-${name}`, `export ${own.join(' ')}\nexec ${place.prefix.join(' ')} ${shell}`);
     }
