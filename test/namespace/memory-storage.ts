@@ -45,6 +45,8 @@ export class MemoryStorage implements Storage {
   indexRoom = Infinity;
   /** The next so many stores fail with this. */
   failStores: { count: number; code: ErrnoName } = { count: 0, code: 'EIO' };
+  /** The writer may offer a blob again after ENOSPC, which counts as the same store. */
+  readonly #refused = new WeakSet<Uint8Array>();
   failReads = 0;
   /** Shards that the next stores leave out. */
   missing: readonly number[] = [];
@@ -156,7 +158,9 @@ export class MemoryStorage implements Storage {
       this.#inFlight--;
     }
     assert(before.equals(data), 'data changed while it was stored');
+    if (this.#refused.has(data)) throw new OperatingError('ENOSPC', 'told to fail');
     if (this.failStores.count > 0) {
+      if (this.failStores.code === 'ENOSPC') this.#refused.add(data);
       this.failStores.count--;
       throw new OperatingError(this.failStores.code, 'told to fail');
     }

@@ -276,6 +276,8 @@ t.test('a kill at any point of an overwrite loses no version and strands nothing
   for (let at = 0; at < 600; at++) await rig.namespace.write(file.ino, file.handle, 2 * at, pattern(1, at), root);
   await rig.close(file);
   const old = (await contentOf(rig.namespace, file.ino)).toString('latin1');
+  // The overwrite must end with the last entry.
+  await rig.namespace.tasks.stop();
   const { entries } = rig.s3.pool.log;
   const first = entries.length;
   await rig.write('f', 'X', O_WRONLY);

@@ -456,6 +456,7 @@ t.test('a writer that waits for room gets it from a scratch file that is closed 
   const pending = pattern(9_000, 1);
   for (let at = 0; at < 80_000; at += 9_000) await namespace.write(scratch.attributes.ino, scratch.handle, at, pending, root);
   namespace.space.reclaimer = async () => {
+    namespace.space.reclaimer = async () => false;
     await namespace.release(scratch.attributes.ino, scratch.handle);
     return false;
   };
