@@ -39,7 +39,7 @@ export interface RebalanceResult {
 interface Task {
   readonly location: Location;
   readonly shard: number;
-  readonly avoid: ReadonlySet<DiskNumber>;
+  readonly targets: readonly DiskNumber[];
 }
 
 /** The levels of the participating disks, updated as shards move. */
@@ -161,11 +161,11 @@ export class Rebalance implements JobKind {
   async #moveAll(context: JobContext, levels: Levels, moved: { shards: number; bytes: number }): Promise<void> {
     const { progress } = context;
     const between = { wanted: () => context.wanted(), job: context };
-    await this.#rebuilder.each(this.#tasks(context, levels), this.#pace, between, async ({ location, shard, avoid }) => {
+    await this.#rebuilder.each(this.#tasks(context, levels), this.#pace, between, async ({ location, shard, targets }) => {
       const bytes = recordBytesOf(location.bytes, location.k);
       const from = location.shards[shard]?.disk ?? 0;
       try {
-        const rebuilt = await this.#rebuilder.rebuild(location, [shard], { avoid });
+        const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets });
         if (rebuilt === undefined) {
           // The blob was deleted or moved concurrently.
           levels.change(from, bytes);
@@ -226,15 +226,6 @@ export class Rebalance implements JobKind {
     const numbers = levels.numbers();
     const targets = numbers.filter((disk) => !used.has(disk) && levels.of(disk) < mean);
     if (targets.length === 0) return undefined;
-    return {
-      location,
-      shard,
-      avoid: new Set(
-        this.#options.disks
-          .members()
-          .map(({ member }) => member.number)
-          .filter((disk) => !targets.includes(disk)),
-      ),
-    };
+    return { location, shard, targets };
   }
 }

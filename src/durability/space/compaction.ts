@@ -230,9 +230,7 @@ export class Compactor {
     const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
     const place = location?.shards[shard];
     if (location === undefined || place?.disk !== disk || place.segment !== segment || place.offset !== offset) return 0;
-    const others = this.#options.disks.members().filter(({ member }) => member.number !== disk);
-    const avoid = new Set(others.map(({ member }) => member.number));
-    const rebuilt = await this.#rebuilder.rebuild(location, [shard], { avoid, freesSpace }).catch((thrown: unknown) => {
+    const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets: [disk], freesSpace }).catch((thrown: unknown) => {
       if (!freesSpace && isErrno(thrown, 'ENOSPC')) throw thrown;
       crashOnBug(thrown);
       // The disk is full, has failed, or is no longer in the group of the blob's class.

@@ -4,13 +4,14 @@
  */
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { asOperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
-import { type Disks, surveyBlobs } from '../survey/survey.js';
+import { surveyBlobs } from '../survey/survey.js';
 
 export interface RoomSpreaderOptions extends RebuilderOptions {
-  readonly disks: Disks;
+  readonly log: Log;
 }
 
 /** The free bytes of the disks that take part. */
@@ -32,7 +33,7 @@ export class RoomSpreader {
   async spread(disks: readonly DiskNumber[], bytes: number, isStopped: () => boolean): Promise<number> {
     const rooms = this.#roomsOf(disks);
     let movedBytes = 0;
-    for await (const location of this.#intactBlobs()) {
+    for await (const location of this.#candidates()) {
       if (movedBytes >= bytes || isStopped()) break;
       this.#cursor = location.blob;
       movedBytes += await this.#moveShardOf(location, rooms);
@@ -52,20 +53,27 @@ export class RoomSpreader {
     return rooms;
   }
 
-  /** Yields the blobs after the cursor, and then all of them. */
-  async *#intactBlobs(): AsyncGenerator<Location, void, undefined> {
+  /** Yields each intact blob once, beginning after the cursor. */
+  async *#candidates(): AsyncGenerator<Location, void, undefined> {
+    const start = this.#cursor;
+    yield* this.#intactBlobs(start);
+    if (start === undefined) return;
+    for await (const location of this.#intactBlobs(undefined)) {
+      if (location.blob > start) return;
+      yield location;
+    }
+  }
+
+  async *#intactBlobs(after: BlobId | undefined): AsyncGenerator<Location, void, undefined> {
     const { namespace, clock } = this.options;
-    const starts = this.#cursor === undefined ? [undefined] : [this.#cursor, undefined];
-    for (const after of starts) {
-      for await (const { blobs } of surveyBlobs(namespace.metadataStore.index, clock, after)) {
-        yield* blobs.filter(({ bad }) => bad.length === 0).map(({ location }) => location);
-      }
+    for await (const { blobs } of surveyBlobs(namespace.metadataStore.index, clock, after)) {
+      yield* blobs.filter(({ bad }) => bad.length === 0).map(({ location }) => location);
     }
   }
 
   /** Returns the size of the shard, or 0 if no move would make the rooms more even. */
   async #moveShardOf(location: Location, rooms: Rooms): Promise<number> {
-    const { storage, disks } = this.options;
+    const { storage, log } = this.options;
     const roomOf = (disk: DiskNumber): number => rooms.get(disk) ?? 0;
     const holders = location.shards.map(({ disk }) => disk);
     const [source] = holders.filter((disk) => rooms.has(disk)).sort((a, b) => roomOf(a) - roomOf(b));
@@ -77,11 +85,12 @@ export class RoomSpreader {
     const targets = others.filter((disk) => roomOf(disk) >= roomOf(source) + 2 * bytes);
     if (targets.length === 0) return 0;
 
-    const members = disks.members().map(({ member }) => member.number);
-    const avoid = new Set(members.filter((disk) => !targets.includes(disk)));
     const shard = holders.indexOf(source);
     // If the zones or damage prevent this move, another blob moves instead.
-    const rebuilt = await this.#rebuilder.rebuild(location, [shard], { avoid }).catch(ignoreFailure);
+    const rebuilt = await this.#rebuilder.rebuild(location, [shard], { targets }).catch((thrown: unknown) => {
+      log('info', `shard ${shard} of blob ${location.blob} stays on disk ${source}: ${asOperatingError(thrown).message}`);
+      return undefined;
+    });
     const target = rebuilt?.location.shards[shard]?.disk;
     if (target === undefined) return 0;
     rooms.set(source, roomOf(source) + bytes);

@@ -32,7 +32,7 @@ export class UnevenDisks {
   readonly #restUntilMs = new Map<number, number>();
 
   constructor(private readonly options: UnevenDisksOptions) {
-    this.#spreader = new RoomSpreader({ ...options, disks: options.diskSet });
+    this.#spreader = new RoomSpreader(options);
   }
 
   start(tasks: Supervisor): void {

@@ -115,6 +115,8 @@ export type ParityVerdict =
 export interface RebuildOptions {
   /** Disks that must not receive any of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber>;
+  /** The only disks that may receive the shards. */
+  readonly targets?: readonly DiskNumber[];
   /** No shard of the blob is recorded as damaged. A shard of an encoded blob is then copied without decoding the blob first. */
   readonly healthy?: boolean;
   /** The move frees dead space on a disk that cannot punch holes, so it may use more of the reserve than heal. */

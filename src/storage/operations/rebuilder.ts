@@ -105,12 +105,12 @@ export class Rebuilder {
   }
 
   /** Makes shards of the others. */
-  async #remake(progress: Progress, shards: readonly number[], { avoid, freesSpace }: RebuildOptions): Promise<void> {
+  async #remake(progress: Progress, shards: readonly number[], { avoid, targets, freesSpace }: RebuildOptions): Promise<void> {
     const { reader, writer } = this.#parts;
     const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
     const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> =>
       isEncrypted(from) ? this.#storeDecoded(from, shards, records) : reader.remake(from, shards, records);
-    const result = await writer.write({ purpose: 'heal', location: without(from, shards), shards, fill, avoid, freesSpace });
+    const result = await writer.write({ purpose: 'heal', location: without(from, shards), shards, fill, avoid, targets, freesSpace });
     progress.now = this.#keepPlaces(withPlaces(progress.now, result, shards), progress.before, result.unplaced);
     progress.unplaced.push(...result.unplaced);
     progress.placed += shards.length - result.unplaced.length;
@@ -136,7 +136,7 @@ export class Rebuilder {
   }
 
   /** Copies one shard from its place. False: it is not good there. Where no other disk takes it, it stays. */
-  async #copy(progress: Progress, shard: number, { avoid, freesSpace }: RebuildOptions): Promise<boolean> {
+  async #copy(progress: Progress, shard: number, { avoid, targets, freesSpace }: RebuildOptions): Promise<boolean> {
     const { reader, writer, damaged } = this.#parts;
     const from = progress.now;
     let bad: ErrnoName | undefined;
@@ -147,7 +147,15 @@ export class Rebuilder {
       return copied.failures;
     };
     try {
-      const result = await writer.write({ purpose: 'heal', location: without(from, [shard]), shards: [shard], fill, avoid, freesSpace });
+      const result = await writer.write({
+        purpose: 'heal',
+        location: without(from, [shard]),
+        shards: [shard],
+        fill,
+        avoid,
+        targets,
+        freesSpace,
+      });
       progress.reason ??= result.reason;
       if (result.unplaced.length > 0) return true;
       progress.now = withPlaces(from, result, [shard]);

@@ -64,6 +64,8 @@ export interface WriteRequest {
   readonly streamed?: boolean;
   /** Disks that must not receive any of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber> | undefined;
+  /** The only disks that may receive the shards. */
+  readonly targets?: readonly DiskNumber[] | undefined;
   /** Set if the blob already has unsynced shards. The write updates its location. */
   readonly blob?: LiveBlob;
 }
@@ -223,7 +225,8 @@ export class Writer {
       .dataMembers(write.group)
       .filter(takesWrites)
       .filter(({ member: { number }, disk }) => !used.has(number) && failed.get(number) !== disk && late.get(number) !== disk)
-      .filter(({ member }) => !request.avoid?.has(member.number));
+      .filter(({ member }) => !request.avoid?.has(member.number))
+      .filter(({ member }) => request.targets?.includes(member.number) ?? true);
   }
 
   #choosePlaces(write: Write): DiskNumber[] {

@@ -68,8 +68,10 @@ async function machineOf(world: World, pool: Pool): Promise<Machine> {
 
 for (let seed = first; seed <= last; seed++)
   t.test(`a pool that is nearly full and never idle, seed ${seed}`, async (t) => {
-    const shape = { disks: VOTERS + DISKS, code: { k: 2, m: 1 }, capacityMiB: 8, shardKiB: 512, rebuildAfterMs: MINUTE_MS };
     const variant = { wholeFiles: seed % 3 === 2, encoded: seed % 3 === 0 };
+    // The reserve of the index backup and the open segments do not shrink with the disk, and would take over a tenth of 8 MiB.
+    const capacityMiB = variant.wholeFiles ? 16 : 8;
+    const shape = { disks: VOTERS + DISKS, code: { k: 2, m: 1 }, capacityMiB, shardKiB: 512, rebuildAfterMs: MINUTE_MS };
     // Even seeds answer each call of the index at once, which is several times faster.
     const world = new World({ ...shape, ...variant, durability: 'interval' }, 2 * seed);
     await world.create();
