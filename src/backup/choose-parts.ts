@@ -5,12 +5,12 @@
 import { ALL_KEYS, type KeySpan, otherSpans } from '../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../base/errors.js';
 import { formatMoment } from '../base/values/moment.js';
-import { PARTITIONS_MAX } from '../cluster/registry/records.js';
 import { type Carried, parseDefinitions } from './carried-definitions.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
 import type { Destination } from './destination.js';
 import type { PointReport } from './results.js';
 import { commonSpans, type PartRecord, spanText } from './part-record.js';
+import { PARTITIONS_MAX } from '../config/limits.js';
 
 /** Connects to the backup of a partition. A connection serves one download. */
 export type OpenPart = (partition: number) => Promise<Destination>;

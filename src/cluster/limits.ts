@@ -10,8 +10,6 @@ export const ETCD_WATCH_PROBE_MS = 700;
 export const ETCD_PROBE_MS = 4000;
 /** The time limit of the first attempt at a request that may be repeated. Several attempts fit into a lease. */
 export const ETCD_ATTEMPT_MS = 1500;
-/** The time limit of a write, which equals etcd's own at its default settings. */
-export const ETCD_CALL_MS = 7000;
 /** A request fails after this time if every member has failed it. The time covers an election. */
 export const ETCD_UNREACHABLE_MS = 3000;
 /** The pause after all members have failed a request. */

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import * as v from 'valibot';
 import { integer, uuid } from '../base/data/schemas.js';
 import { OperatingError } from '../base/errors.js';
-import { etcdSettingsSchema } from '../cluster/api/etcd-settings.js';
+import { etcdSettingsSchema } from './etcd-settings.js';
 import type { Folders } from './folders.js';
 
 const nodeSettingsSchema = v.strictObject({
@@ -40,3 +40,7 @@ export function nodeNotRunning(pool: string, { name }: ClusterSettings): Operati
     hint: `Start it with: ostraka serve ${name}`,
   });
 }
+
+/** What the name of a cluster stands for in a command: all of its partitions, or partition 0 alone. */
+export const SCOPES = ['all', 'one'] as const;
+export type Scope = (typeof SCOPES)[number];

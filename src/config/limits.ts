@@ -21,3 +21,9 @@ export const AUDIT_BYTES_MAX = 1024 * GiB;
 export const STATE_FREE_BYTES_MIN = 4 * MiB;
 /** A disk that takes longer to write a small file does not get it either. One that has spun down needs about ten seconds. */
 export const STATE_PROBE_MS = 20_000;
+
+/** The time limit of a write to etcd, which equals etcd's own at its default settings. */
+export const ETCD_CALL_MS = 7000;
+
+/** The most partitions of a cluster. */
+export const PARTITIONS_MAX = 256;

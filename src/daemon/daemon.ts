@@ -34,7 +34,6 @@ import { summariseUploads } from '../monitoring/api/server-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { AuditLog } from '../monitoring/audit/audit-log.js';
 import { reportPool, reportSnapshots, reportUnwritten } from '../monitoring/status/pool-report.js';
-import { templatesOf } from '../node/growth/template.js';
 import { nativeEnvironment } from '../pool/environment.js';
 import { pathsOf } from '../pool/jobs/inode-paths.js';
 import { watchStalls } from '../pool/members/stalled-disks.js';
@@ -145,7 +144,7 @@ export class Daemon {
     await front?.attach({
       store: objects,
       durable,
-      templates: templatesOf(pool, front),
+      templates: must(this.#options.templatesOf, 'a partition has templates')(pool),
       // No further request follows that of another partition.
       control: (sent, end = new AbortController()) =>
         local({ ...table.parse(sent), connection: end.signal, caller: undefined }).finally(() => end.abort()),

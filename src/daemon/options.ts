@@ -4,6 +4,8 @@ import type { PartitionFront } from '../node/partition/front.js';
 import type { PoolEnvironment } from '../pool/environment.js';
 import type { MountSessionOptions } from './mount-session.js';
 import type { S3ServiceOptions } from './s3-service.js';
+import type { Templates } from '../cluster/partitions/new-partition.js';
+import type { Pool } from '../pool/pool.js';
 
 export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOptions, 'sharedS3Settings' | 'listeners'> {
   /** Without a mount: the verb of the command for which the pool is opened. */
@@ -15,6 +17,8 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
   readonly progress: (text: string) => void;
   /** Connects a partition with the rest of its cluster. */
   readonly front?: PartitionFront | undefined;
+  /** It comes with `front`, and copies a partition's settings to a new one. */
+  readonly templatesOf?: (pool: Pool) => Templates;
   /** The environment of a partition. The default is that of a pool on this machine. */
   readonly environment?: PoolEnvironment;
   /** The default is the table of all operations. */

@@ -15,7 +15,7 @@ import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { partitionName } from '../cluster/api/partition-name.js';
+import { partitionName } from '../config/partition-name.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { LOGS_BYTES_MAX } from '../cluster/log/limits.js';
@@ -45,6 +45,7 @@ import { keepMemory } from '../process/memory-keeper.js';
 import { sendToParent } from '../process/parent-channel.js';
 import { Daemon } from './daemon.js';
 import { defaultWorkers } from './s3-service.js';
+import { templatesOf } from '../node/growth/template.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
@@ -131,6 +132,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const workers = defaultWorkers(Math.ceil(view.registry.config.partitions / Math.max(view.registry.nodes.size, 1)));
   const daemon = new Daemon({
     ...{ folders, definition, keys, log, environment, front },
+    templatesOf: (pool) => templatesOf(pool, front),
     sharedS3Settings: () => ({ workers, ...withSharedSettings(UNUSED_ADDRESS, view.registry) }),
     mountpoint: undefined,
     work: SERVE,

@@ -16,7 +16,7 @@ import { startWorkerServer, type ListenerKeeper } from '../frontend/s3/workers/w
 import { S3Meters, type S3Counters } from '../monitoring/metrics/s3-meters.js';
 import type { ObjectStore } from '../namespace/api/object-store.js';
 import type { PartitionFront } from '../node/partition/front.js';
-import { S3Runner, type S3RunnerOptions, type ServerSettings } from '../node/s3-runner.js';
+import { S3Runner, type S3RunnerOptions, type ServerSettings } from '../admin/servers/s3-runner.js';
 import type { KeptListeners } from '../process/kept-listeners.js';
 import { launchWorker } from '../process/launch-worker.js';
 import { ownMemoryBytes } from '../process/own-memory.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import * as v from 'valibot';
 import { asOperatingError, OperatingError, orElse, refuse } from '../base/errors.js';
 import { hostFiles, type HostFiles } from '../base/user-folders.js';
-import type { EtcdSettings } from '../cluster/api/etcd-settings.js';
+import type { EtcdSettings } from '../config/etcd-settings.js';
 import { hostEntries, hostListSchema, planSchema, type HostList, type HostRecord } from '../cluster/registry/hosts.js';
 import { replacePrivateFile, type Folders } from '../config/folders.js';
 import { isPoolName } from '../config/pool-definition.js';

@@ -1,6 +1,6 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
 import { requestStatus } from '../admin/client/pool-status.js';
-import { partitionNames } from '../cluster/api/partition-name.js';
+import { partitionNames } from '../config/partition-name.js';
 import { activeHosts, hostReports, presentHosts, type HostRecord } from '../cluster/registry/hosts.js';
 import { partitionsOf, readRegistry } from '../cluster/registry/registry.js';
 import { holderReports } from '../cluster/registry/report.js';

@@ -13,7 +13,7 @@ import { steady } from '../base/tasks/backoff.js';
 import { Task } from '../base/tasks/task.js';
 import type { Lease } from '../cluster/api/key-value.js';
 import { HOST_STATES_PREFIX } from '../cluster/api/keys.js';
-import { partitionNames } from '../cluster/api/partition-name.js';
+import { partitionNames } from '../config/partition-name.js';
 import type { HostList, HostState } from '../cluster/registry/hosts.js';
 import { encodeRecord } from '../cluster/registry/records.js';
 import { findRegistry, readRegistry } from '../cluster/registry/registry.js';

@@ -1,6 +1,6 @@
 /** Counts the bytes that were appended to the log, and how many of them the durable replicas have applied. */
 import { KiB } from '../base/limits.js';
-import { majorityOf } from '../quorum/api/acknowledgements.js';
+import { majorityOf } from '../disk/identity/voters.js';
 import type { QuorumLog } from '../quorum/api/quorum-log.js';
 
 /** One mark is kept for about this many bytes, which is the precision of `appliedBytes`. */

@@ -22,7 +22,7 @@ import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../bas
 import { packageVersion } from '../base/package-root.js';
 import { Task } from '../base/tasks/task.js';
 import type { KeyValueStore } from '../cluster/api/key-value.js';
-import { partitionName } from '../cluster/api/partition-name.js';
+import { partitionName } from '../config/partition-name.js';
 import { awaitEtcd, connectEtcd } from '../cluster/etcd/connect.js';
 import { watchBuckets } from '../cluster/partitions/bucket-map.js';
 import { listenForPeers } from '../cluster/peers/peer-listener.js';

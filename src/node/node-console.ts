@@ -11,7 +11,7 @@ import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';
 import { startRouter, type RouterOptions } from '../cluster/routing/router.js';
 import type { ConsoleSettings } from '../config/console-settings.js';
 import type { S3Server } from '../frontend/s3/api/server.js';
-import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf } from './console-runner.js';
+import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf } from '../admin/servers/console-runner.js';
 
 export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOptions, 'buckets'> {
   readonly self: string;

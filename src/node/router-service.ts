@@ -12,7 +12,7 @@ import { readDefinition } from '../config/pool-definition.js';
 import type { S3Settings } from '../config/s3-settings.js';
 import { launchWorker } from '../process/launch-worker.js';
 import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
-import { S3Runner, type S3RunnerOptions } from './s3-runner.js';
+import { S3Runner, type S3RunnerOptions } from '../admin/servers/s3-runner.js';
 
 export interface RouterServiceOptions
   extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'>, Pick<NodeParts, 'cluster' | 'kv' | 'view'> {}

@@ -6,7 +6,7 @@ import type { AnyRequest } from '../admin/api/operation.js';
 import type { DiskAnswer } from '../admin/disks/operations.js';
 import type { ControlClient } from '../admin/socket/control-client.js';
 import { OperatingError } from '../base/errors.js';
-import { siblingAddress } from '../cluster/api/partition-name.js';
+import { siblingAddress } from '../config/partition-name.js';
 import { checkNodesKnow } from '../cluster/registry/node-features.js';
 import { partitionsOf } from '../cluster/registry/registry.js';
 import type { WatchedCluster } from '../cluster/registry/watch-cluster.js';

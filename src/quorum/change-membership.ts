@@ -12,7 +12,7 @@ import type { Code } from '../base/values/code.js';
 import type { Disk } from '../disk/device/disk.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { Member, Membership } from '../disk/identity/membership.js';
-import { acknowledgementsFor, majorityOf } from './api/acknowledgements.js';
+import { acknowledgementsFor, majorityOf } from '../disk/identity/voters.js';
 import type { QuorumLog, VoterChange } from './api/quorum-log.js';
 import { highestEpoch } from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';

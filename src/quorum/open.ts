@@ -6,17 +6,10 @@ import { originPoint } from './api/point.js';
 import type { OpenQuorumLog } from './api/quorum-log.js';
 import { recoverLog } from './recovery.js';
 import type { ReplicaStore } from './api/state-machine.js';
-import {
-  encodeMark,
-  encodePromise,
-  highestEpoch,
-  markName,
-  promiseName,
-  QUORUM_DIRECTORY,
-  REPLICA_DIRECTORY,
-} from './format/voter-format.js';
+import { encodeMark, encodePromise, highestEpoch, markName, promiseName, QUORUM_DIRECTORY } from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';
 import { createSynced } from './files/voter-writer.js';
+import { REPLICA_DIRECTORY } from '../disk/identity/voters.js';
 
 /**
  * Opens the log of a pool. The caller must first lock all disks and sync them with `syncAll`. It keeps ownership of the disks, the journal

@@ -6,7 +6,7 @@
 import type { Clock } from '../base/async/clock.js';
 import { OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/device/disk.js';
-import { majorityOf } from './api/acknowledgements.js';
+import { majorityOf } from '../disk/identity/voters.js';
 import { outcomeOf, type AuditedPart, type AuditOptions } from './api/audit.js';
 import { originPoint } from './api/point.js';
 import type { QuorumLog, QuorumOptions, VoterStatus } from './api/quorum-log.js';

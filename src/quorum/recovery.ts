@@ -14,7 +14,7 @@ import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../
 import { EPOCH_MAX } from '../base/data/ids.js';
 import { plural } from '../base/plural.js';
 import type { Disk } from '../disk/device/disk.js';
-import { majorityOf } from './api/acknowledgements.js';
+import { majorityOf } from '../disk/identity/voters.js';
 import { outcomeOf } from './api/audit.js';
 import { History } from './history/history.js';
 import { LeadingLog } from './leader/leading-log.js';

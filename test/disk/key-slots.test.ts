@@ -11,7 +11,7 @@ import { newRecoveryKey } from '../../src/base/crypto/recovery-key.js';
 import { Secret } from '../../src/base/crypto/secret.js';
 import { ignoreFailure } from '../../src/base/errors.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import { slotListsOf, unlock } from '../../src/admin/client/unlock.js';
+import { slotListsOf, unlock } from '../../src/cli/keys/unlock.js';
 import { findPools } from '../../src/disk/identity/find-pools.js';
 import { initialiseDisks } from '../../src/disk/identity/initialise-disks.js';
 import type { Member, Membership } from '../../src/disk/identity/membership.js';

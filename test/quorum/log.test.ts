@@ -2,7 +2,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { acknowledgementsFor } from '../../src/quorum/api/acknowledgements.js';
+import { acknowledgementsFor } from '../../src/disk/identity/voters.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
 import type { QuorumLog } from '../../src/quorum/api/quorum-log.js';

@@ -10,7 +10,7 @@ import type { SimulatedDisk, SimulatedOperation } from '../support/simulated/dis
 import type { Survival } from '../support/simulated/file.js';
 import { SimulatedMachine } from '../support/simulated/machine.js';
 import type { SimulatedMedium } from '../support/simulated/medium.js';
-import { acknowledgementsFor } from '../../src/quorum/api/acknowledgements.js';
+import { acknowledgementsFor } from '../../src/disk/identity/voters.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
 import type { OpenedLog, QuorumLog, QuorumOptions } from '../../src/quorum/api/quorum-log.js';

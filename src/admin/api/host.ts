@@ -2,10 +2,9 @@
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import { about, count, texts, type Infer, flag, text } from '../../base/data/schemas.js';
+import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { ClusterReport } from '../../cluster/api/cluster-report.js';
-import type { BucketRanges } from '../../cluster/ranges/bucket-ranges.js';
-import type { Scope } from '../../cluster/registry/scope.js';
+import type { ClusterReport } from '../../monitoring/api/cluster-report.js';
 import type { ConsoleSettings } from '../../config/console-settings.js';
 import type { S3Settings, WebsiteSettings } from '../../config/s3-settings.js';
 import type { ServerOptions } from '../../config/server-settings.js';
@@ -20,7 +19,7 @@ import type { ClusterAlerts } from '../../monitoring/alerts/event-service.js';
 import type * as Whole from '../../monitoring/api/whole-cluster.js';
 import type { AuditLog } from '../../monitoring/audit/audit-log.js';
 import type { Caller } from '../../monitoring/audit/caller.js';
-import type { ObjectStore } from '../../namespace/api/object-store.js';
+import type { Bucket, ObjectStore, UploadTotals } from '../../namespace/api/object-store.js';
 import type { MovedBuckets } from '../../namespace/api/snapshots.js';
 import type { BackupService } from '../../backup/backup-service.js';
 import type { Schedule, ScheduleChange } from '../../pool/jobs/snapshot-schedule.js';
@@ -30,6 +29,8 @@ import type { MigrationService } from '../../migration/migration-service.js';
 import type { Pool } from '../../pool/pool.js';
 import type { TargetService } from '../../targets/target-service.js';
 import type { Tasks } from './paged-task.js';
+import type { Scope } from '../../config/cluster-settings.js';
+import type { Layout } from '../../base/data/bucket-layout.js';
 
 export const stopProgressSchema = v.object({
   /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
@@ -107,7 +108,7 @@ export interface RestOfCluster {
   readonly partition: number;
   partitions(): number;
   readonly shared?: ClusterAlerts | undefined;
-  readonly ranges: Pick<BucketRanges, 'status' | 'move' | 'split' | 'membersOf' | 'uploadTotals'>;
+  readonly ranges: RangeControl;
   /** Has another partition answer a request by itself. */
   ask(partition: number, request: Readonly<Record<string, unknown>> & { readonly verb: string }): Promise<unknown>;
   /** @throws OperatingError ENOENT unless the cluster has this partition */
@@ -149,4 +150,13 @@ export interface Host {
   readonly scopes: ReadonlyMap<string, boolean>;
   /** Checks a place that is to become a disk, and resolves with warnings. The simulation replaces it. @throws OperatingError */
   readonly checkNewDisk: (pool: Pool, place: string, zone: string | undefined, replaces?: number) => Promise<readonly string[]>;
+}
+
+/** Shows and changes how the keys of a bucket are divided among a cluster's partitions. */
+export interface RangeControl {
+  status(bucket: string): Promise<{ layout: Layout; failure: OperatingError | undefined }>;
+  membersOf(bucket: string): number[];
+  uploadTotals(bucket: Bucket): Promise<(UploadTotals | undefined)[]>;
+  move(bucket: string, to: number, key?: string, force?: boolean): Promise<void>;
+  split(bucket: string, key: string | undefined, candidates: readonly number[], force?: boolean): Promise<void>;
 }

@@ -1,7 +1,7 @@
 /** Reaches the process that serves a partition's mount on this node (node/node-mount.ts). */
 import { systemClock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName } from '../../config/partition-name.js';
 import { serviceSocket } from '../../config/cluster-settings.js';
 import type { Folders } from '../../config/folders.js';
 import { definedPools } from '../../config/pool-definition.js';

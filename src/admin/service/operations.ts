@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { about, texts, text, count, flag } from '../../base/data/schemas.js';
-import { clusterReportSchema } from '../../cluster/api/cluster-report.js';
+import { clusterReportSchema } from '../../monitoring/api/cluster-report.js';
 import { consoleSettingsSchema } from '../../config/console-settings.js';
 import { s3SettingsSchema, websiteSettingsSchema } from '../../config/s3-settings.js';
 import { settingsSchema } from '../../config/settings.js';

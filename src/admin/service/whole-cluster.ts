@@ -3,7 +3,6 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { about, count, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { SCOPES } from '../../cluster/registry/scope.js';
 import { adding, newReceiverFields, receiverReport, removing } from '../../monitoring/alerts/receivers.js';
 import { alertTestSchema, deliveryReportSchema, receiverReportSchema } from '../../monitoring/api/event-report.js';
 import { scheduleReportSchema } from '../../monitoring/api/status-report.js';
@@ -13,6 +12,7 @@ import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Service, WholeCluster } from '../api/host.js';
 import { declaring } from '../api/operation.js';
+import { SCOPES } from '../../config/cluster-settings.js';
 
 const clusterOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({ on: 'service', anyNode: true });
 const clusterOf = ({ whole }: Service): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');

@@ -3,7 +3,7 @@
  * `--key-file`, a systemd credential, the key file that the definition names, and the terminal.
  */
 import { join } from 'node:path';
-import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../admin/client/unlock.js';
+import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from './unlock.js';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { newestAuthentic } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';

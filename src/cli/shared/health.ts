@@ -2,7 +2,7 @@
 import { requestStatus, poolStatus } from '../../admin/client/pool-status.js';
 import type { Client } from '../../admin/operations.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
-import { partitionNames } from '../../cluster/api/partition-name.js';
+import { partitionNames } from '../../config/partition-name.js';
 import { definedPools, readDefinition } from '../../config/pool-definition.js';
 import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
 import type { Context } from './context.js';

@@ -14,12 +14,13 @@ import type {
   StoredValue,
 } from '../api/key-value.js';
 import { CONFIG_KEY } from '../api/keys.js';
-import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS } from '../limits.js';
+import { ETCD_ATTEMPT_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
 import type { KeyValue, Method, Responses } from './messages.js';
 import { readPlainly, type Read, type ReadRange } from './plain-reads.js';
+import { ETCD_CALL_MS } from '../../config/limits.js';
 
 /** etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd is merely slow. */
 const attemptMs = (earlier: number): number => ETCD_ATTEMPT_MS * (earlier + 1);

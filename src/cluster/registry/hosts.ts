@@ -4,7 +4,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { ignoreFailure } from '../../base/errors.js';
-import { hostDiskSchema, type HostReport } from '../api/cluster-report.js';
+import { hostDiskSchema, type HostReport } from '../../monitoring/api/cluster-report.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_KEY } from '../api/keys.js';
 import { HOSTS_REREAD_MS } from '../limits.js';

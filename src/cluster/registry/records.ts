@@ -7,10 +7,10 @@ import * as v from 'valibot';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import type { StoredValue } from '../api/key-value.js';
+import { PARTITIONS_MAX } from '../../config/limits.js';
 
 /** A cluster gets the second version with its first partition in a further etcd, and release 0.2.0 then refuses it. */
 export const CONFIG_VERSION = { oneEtcd: 1, severalEtcds: 2 } as const;
-export const PARTITIONS_MAX = 256;
 export const NODES_MAX = 256;
 export const LEASE_SECONDS = { min: 2, usual: 6, max: 300 } as const;
 

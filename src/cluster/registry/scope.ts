@@ -2,9 +2,8 @@
 import { Buffer } from 'node:buffer';
 import { SETTINGS_PREFIX } from '../api/keys.js';
 import type { Registry } from './registry.js';
+import type { Scope } from '../../config/cluster-settings.js';
 
-export const SCOPES = ['all', 'one'] as const;
-export type Scope = (typeof SCOPES)[number];
 
 const NAME = 'scope';
 

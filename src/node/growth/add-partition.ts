@@ -12,7 +12,7 @@ import { ignoreFailure, refuse } from '../../base/errors.js';
 import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { newPartitionKey, notedStampKey, partitionPrefix } from '../../cluster/api/keys.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
-import { partitionName, siblingAddress } from '../../cluster/api/partition-name.js';
+import { partitionName, siblingAddress } from '../../config/partition-name.js';
 import { fencedLeadership } from '../../cluster/etcd/fenced-leadership.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { fencedStores } from '../../cluster/log/guarded-stores.js';
@@ -22,7 +22,7 @@ import { changeConfig } from '../../cluster/registry/changes.js';
 import { assignLogEtcd, namedLogEtcd } from '../../cluster/registry/log-etcds.js';
 import { checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { COMMAND_AS_LEADER, NodeSession } from '../../cluster/registry/node-session.js';
-import { CONFIG_VERSION, PARTITIONS_MAX } from '../../cluster/registry/records.js';
+import { CONFIG_VERSION } from '../../cluster/registry/records.js';
 import { readRegistry, type Registry } from '../../cluster/registry/registry.js';
 import { rollbackError } from '../../cluster/registry/rollback.js';
 import { openLeadership } from '../../cluster/registry/split-leadership.js';
@@ -35,6 +35,7 @@ import { parseStoreAddress } from '../../disk/s3/address.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import { eraseCatalog, holdsPartition, writePartition } from '../partition/create-partition.js';
 import { readPartition, withWitness } from '../partition/read-partition.js';
+import { PARTITIONS_MAX } from '../../config/limits.js';
 
 const POLL_MS = 250;
 /** etcd ends the lease of a command that was killed within this time after it has expired. */

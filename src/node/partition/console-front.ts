@@ -19,8 +19,6 @@ export interface UserRequest {
   readonly signing: Omit<Signing, 'startSeconds'>;
 }
 
-/** The service on which a partition other than 0 runs the operator's requests for its files. */
-export const OPERATOR_SERVICE = 'operator';
 
 type Sent = Pick<SiteRequest, 'url' | 'headers'>;
 

@@ -10,7 +10,7 @@ import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Code } from '../../base/values/code.js';
 import { prefixEnd, type Condition, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { CONFIG_KEY, partitionPrefix } from '../../cluster/api/keys.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName } from '../../config/partition-name.js';
 import { listPages, withStore, type ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { headKey, storedPoint, type Head } from '../../cluster/log/layout.js';
 import { witnessAddress, type GuardedWrite } from '../../cluster/etcd/witness-client.js';

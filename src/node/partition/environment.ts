@@ -2,7 +2,7 @@
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { timeoutFactor } from '../../cluster/api/etcd-settings.js';
+import { timeoutFactor } from '../../config/etcd-settings.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
 import { openEtcdLog, type FullEtcdHandler } from '../../cluster/log/etcd-log.js';
 import { fencedStores, responsiveStores } from '../../cluster/log/guarded-stores.js';

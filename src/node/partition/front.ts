@@ -13,7 +13,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName } from '../../config/partition-name.js';
 import type { FileServer } from '../../cluster/files/file-server.js';
 import { FILES_SERVICE } from '../../cluster/files/protocol.js';
 import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
@@ -38,7 +38,7 @@ import { createsBucket, type RequestUri } from '../../frontend/s3/protocol/reque
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
 import type { MovedBuckets } from '../../namespace/api/snapshots.js';
 import type { PoolObjects } from '../../objects/pool-objects.js';
-import { forwardForOperator, forwardForUser, OPERATOR_SERVICE } from './console-front.js';
+import { forwardForOperator, forwardForUser } from './console-front.js';
 import { defineEverywhere } from './definition-requests.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 import type { SharedWithLeader } from './shared-settings.js';
@@ -49,6 +49,7 @@ import { backupScopes } from '../../backup/definitions.js';
 import type { SiteCluster } from '../../backup/site.js';
 import { readPartition } from './read-partition.js';
 import { LenderStores } from './lender-stores.js';
+import { OPERATOR_SERVICE } from '../../admin/servers/console-runner.js';
 
 export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 'log'> {
   /** The name of the cluster. */

@@ -10,7 +10,7 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import type { Log } from '../../base/log.js';
 import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { BUCKETS_PREFIX, CONFIG_KEY, newPartitionKey, ROLLBACK_KEY } from '../../cluster/api/keys.js';
-import { partitionName, siblingAddress } from '../../cluster/api/partition-name.js';
+import { partitionName, siblingAddress } from '../../config/partition-name.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
 import { findHead, forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
 import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';

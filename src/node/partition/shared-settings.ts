@@ -12,13 +12,14 @@ import { SETTINGS_PREFIX } from '../../cluster/api/keys.js';
 import { decodeRecord, encodeRecord } from '../../cluster/registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../cluster/registry/registry.js';
 import type { HostProblem } from '../../cluster/registry/hosts.js';
-import { scopeOf, type Scope } from '../../cluster/registry/scope.js';
+import { scopeOf } from '../../cluster/registry/scope.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../config/s3-settings.js';
 import type { ClusterAlerts } from '../../monitoring/alerts/event-service.js';
 import { noReceivers, receiverListSchema, type Receiver, type ReceiverEdit, type ReceiverList } from '../../monitoring/alerts/receivers.js';
 import { scheduleReportSchema } from '../../monitoring/api/status-report.js';
 import { changedSchedule, NO_SCHEDULE, type Schedule, type ScheduleChange } from '../../pool/jobs/snapshot-schedule.js';
+import type { Scope } from '../../config/cluster-settings.js';
 
 const NAME = 's3';
 const ALERTS = 'alerts';

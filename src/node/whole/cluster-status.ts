@@ -3,7 +3,7 @@ import { ControlClient } from '../../admin/socket/control-client.js';
 import { limitWait } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName } from '../../config/partition-name.js';
 import type { Peers } from '../../cluster/peers/peers.js';
 import { findHosts, hostReports } from '../../cluster/registry/hosts.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';

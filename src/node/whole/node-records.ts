@@ -4,7 +4,7 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { exists } from '../../base/owned-files.js';
-import { partitionName } from '../../cluster/api/partition-name.js';
+import { partitionName } from '../../config/partition-name.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
 import { poolPaths } from '../../config/folders.js';
 import { findDefinition, readDefinition } from '../../config/pool-definition.js';

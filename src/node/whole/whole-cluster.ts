@@ -8,8 +8,8 @@ import { callsOver, serveCalls, type CallServer, type Calling } from '../../clus
 import type { Peers } from '../../cluster/peers/peers.js';
 import { checkNodesKnow } from '../../cluster/registry/node-features.js';
 import { partitionsOf, readRegistry } from '../../cluster/registry/registry.js';
-import { putScope, type Scope, scopeOf } from '../../cluster/registry/scope.js';
-import { partitionFolders, serviceSocket } from '../../config/cluster-settings.js';
+import { putScope, scopeOf } from '../../cluster/registry/scope.js';
+import { partitionFolders, serviceSocket, type Scope } from '../../config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../monitoring/alerts/limits.js';
 import { chooseReceivers, receiverReport, type Receiver, type ReceiverEdit } from '../../monitoring/alerts/receivers.js';
 import { EVENT_PAGE_MAX, type DeliveryReport } from '../../monitoring/api/event-report.js';

@@ -13,8 +13,6 @@ import type { LogPoint } from '../api/state-machine.js';
 
 /** The directory of a voter's files, relative to its disk. */
 export const QUORUM_DIRECTORY = 'quorum';
-/** The directory of a voter's durable replica. */
-export const REPLICA_DIRECTORY = 'quorum/replica';
 /** Each write starts at a multiple of this size, so that it never rewrites a block that was already synced. */
 export const BLOCK_BYTES = 4 * KiB;
 

@@ -4,8 +4,8 @@ import { OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../disk/device/disk.js';
 import type { History } from './history.js';
 import type { DurableReplica, LogPoint, ReplicaStore } from '../api/state-machine.js';
-import { REPLICA_DIRECTORY } from '../format/voter-format.js';
 import { closeQuietly } from '../files/voter-reader.js';
+import { REPLICA_DIRECTORY } from '../../disk/identity/voters.js';
 
 export class ReplicaHolder {
   readonly replica: DurableReplica;

@@ -14,7 +14,7 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { compareMemberships, type Membership } from '../../disk/identity/membership.js';
-import { majorityOf } from '../api/acknowledgements.js';
+import { majorityOf } from '../../disk/identity/voters.js';
 import type { EntryTable } from '../format/entry-table.js';
 import { includesLeadership, LEADERSHIP_ID_BYTES, type Leadership, type LineageRecord } from '../format/lineage-record.js';
 import type { LogPoint } from '../api/state-machine.js';

@@ -5,7 +5,7 @@
  */
 import { assert, must } from '../../base/assert.js';
 import { plural } from '../../base/plural.js';
-import { majorityOf } from '../api/acknowledgements.js';
+import { majorityOf } from '../../disk/identity/voters.js';
 import type { VoterStatus } from '../api/quorum-log.js';
 import type { VoterLink } from './voter-link.js';
 

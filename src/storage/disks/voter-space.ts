@@ -7,8 +7,7 @@ import { ignoreFailure, orElse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
-import { acknowledgementsFor } from '../../quorum/api/acknowledgements.js';
-import { REPLICA_DIRECTORY } from '../../quorum/format/voter-format.js';
+import { acknowledgementsFor, REPLICA_DIRECTORY } from '../../disk/identity/voters.js';
 import { CAPACITY_TIMEOUT_MS, reserveBytes } from '../limits.js';
 
 /** The margin for a small index: two log files, or half of the reserve of a small disk. */

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { ListBucketsCommand, type S3Client } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
-import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
+import type { ClusterReport } from '../../../src/monitoring/api/cluster-report.js';
 import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { History, Load, s3ClientOf } from '../../support/cluster/rig/load.js';

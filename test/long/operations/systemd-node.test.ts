@@ -4,7 +4,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
-import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
+import type { ClusterReport } from '../../../src/monitoring/api/cluster-report.js';
 import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
 import { credentialsFile, freePort, TestStore } from '../../disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';

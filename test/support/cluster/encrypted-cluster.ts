@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
-import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
+import type { ClusterReport } from '../../../src/monitoring/api/cluster-report.js';
 import { environmentIn, freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
 import { leaveNothing } from '../janitor.js';
 import { mainProgram, until, type Teardown } from '../pool.js';

@@ -11,7 +11,6 @@ import { plural } from '../../../base/plural.js';
 import { formatCode, parseCode } from '../../../base/values/code.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { checkNode, removeNode, preferNode } from '../../../cluster/registry/changes.js';
-import { PARTITIONS_MAX } from '../../../cluster/registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../../cluster/registry/registry.js';
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
@@ -58,6 +57,7 @@ import {
 import { partitionCommands } from './partition.js';
 import { scope } from './scope.js';
 import { status } from './status.js';
+import { PARTITIONS_MAX } from '../../../config/limits.js';
 
 const POLL_MS = 100;
 /** The node may first have to load a checkpoint. */

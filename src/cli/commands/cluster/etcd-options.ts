@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { refuse } from '../../../base/errors.js';
 import { isLoopbackHost } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
-import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../../cluster/api/etcd-settings.js';
+import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../../config/etcd-settings.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import type { ClusterSettings } from '../../../config/cluster-settings.js';
 import type { Folders } from '../../../config/folders.js';

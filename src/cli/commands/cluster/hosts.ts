@@ -7,7 +7,6 @@ import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
 import { activeHosts, type HostList } from '../../../cluster/registry/hosts.js';
-import { PARTITIONS_MAX } from '../../../cluster/registry/records.js';
 import { checkCode, defaultCode } from '../../../config/code.js';
 import { isPoolName } from '../../../config/pool-definition.js';
 import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed, parseListen } from '../../../config/s3-settings.js';
@@ -24,6 +23,7 @@ import { formatTime, nowSeconds } from '../../shared/values.js';
 import { listeningOf } from '../s3/servers.js';
 import { startHost, withConnection } from './host-service.js';
 import { inRange, LEASE_OPTION, leaseSecondsOf, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
+import { PARTITIONS_MAX } from '../../../config/limits.js';
 
 const INVITATION_SECONDS = 3600;
 const DISKS = 'an empty directory on each disk of this host';

@@ -5,8 +5,7 @@ import { plural } from '../../../base/plural.js';
 import { parseCount } from '../../../base/values/number.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { newPartitionKey } from '../../../cluster/api/keys.js';
-import { partitionName } from '../../../cluster/api/partition-name.js';
-import { PARTITIONS_MAX } from '../../../cluster/registry/records.js';
+import { partitionName } from '../../../config/partition-name.js';
 import { partitionsOf, readRegistry } from '../../../cluster/registry/registry.js';
 import { rollbackError } from '../../../cluster/registry/rollback.js';
 import { findDefinition, nameTaken, readDefinition } from '../../../config/pool-definition.js';
@@ -17,6 +16,7 @@ import type { Context } from '../../shared/context.js';
 import { invalid } from '../../shared/parameters.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { withEtcd } from './etcd-options.js';
+import { PARTITIONS_MAX } from '../../../config/limits.js';
 
 const POLL_MS = 100;
 /** An empty partition starts within seconds, but the time also covers a failover of another one. */

@@ -1,7 +1,7 @@
 /** `ostraka cluster status`: shows etcd, the hosts, the nodes and the partitions. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
-import type { ClusterReport, EtcdReport, HostReport, PartitionReport } from '../../../cluster/api/cluster-report.js';
+import type { ClusterReport, EtcdReport, HostReport, PartitionReport } from '../../../monitoring/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
 import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../config/pool-definition.js';

@@ -3,7 +3,7 @@ import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
-import { partitionNames, siblingAddress } from '../../../cluster/api/partition-name.js';
+import { partitionNames, siblingAddress } from '../../../config/partition-name.js';
 import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
 import { storesOverlap } from '../../../disk/s3/address.js';
 import type { StatusReport, DiskReport } from '../../../monitoring/api/status-report.js';

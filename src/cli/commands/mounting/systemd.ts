@@ -6,7 +6,7 @@ import { crashOnBug, OperatingError, orElse, ignoreFailure, refuse } from '../..
 import { exists } from '../../../base/owned-files.js';
 import { printable, shellWord } from '../../../base/printable.js';
 import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
-import { partitionName } from '../../../cluster/api/partition-name.js';
+import { partitionName } from '../../../config/partition-name.js';
 import { connectionVariables, secretVariables } from '../../../config/connection-variables.js';
 import { ownUid, type Folders } from '../../../config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../config/mount-options.js';

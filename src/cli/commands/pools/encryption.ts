@@ -3,7 +3,7 @@
  * then contacts or starts the daemon. A wrong key therefore changes nothing.
  */
 import type { Command } from 'commander';
-import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../../admin/client/unlock.js';
+import { readEncryptedDisks, slotListsOf, unlock, type Unlocked } from '../../keys/unlock.js';
 import type { SlotAction } from '../../../admin/encryption/operations.js';
 import type { AnswerOf, Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';

@@ -1,5 +1,5 @@
 /** `ostraka init` and `import`: create a pool from empty directories, or register an existing one from what is on its disks. */
-import { slotListsOf } from '../../../admin/client/unlock.js';
+import { slotListsOf } from '../../keys/unlock.js';
 import { importPool } from '../../../admin/offline/import-pool.js';
 import { systemRandom } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';

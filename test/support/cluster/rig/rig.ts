@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CreateBucketCommand, type S3Client } from '@aws-sdk/client-s3';
-import type { ClusterReport } from '../../../../src/cluster/api/cluster-report.js';
+import type { ClusterReport } from '../../../../src/monitoring/api/cluster-report.js';
 import type { StatusReport } from '../../../../src/monitoring/api/status-report.js';
 import { environmentIn, killAllIn, TestStore, type StoreKind } from '../../../disk/s3/test-store.js';
 import { leaveNothing } from '../../janitor.js';

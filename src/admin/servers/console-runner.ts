@@ -1,13 +1,14 @@
 /** What the console of a daemon and that of a node share: their settings, and the names and links under which they are reached. */
 import { hostname } from 'node:os';
-import type { NodeParts } from './partition/node-parts.js';
-import type { LoginReport } from '../admin/api/host.js';
-import { OperatingError } from '../base/errors.js';
-import type { ConsoleSettings } from '../config/console-settings.js';
-import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../config/pool-definition.js';
-import type { S3Server } from '../frontend/s3/api/server.js';
-import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
-import { ServerRunner } from '../process/server-runner.js';
+import type { Log } from '../../base/log.js';
+import type { Folders } from '../../config/folders.js';
+import type { LoginReport } from '../api/host.js';
+import { OperatingError } from '../../base/errors.js';
+import type { ConsoleSettings } from '../../config/console-settings.js';
+import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../../config/pool-definition.js';
+import type { S3Server } from '../../frontend/s3/api/server.js';
+import { type ConsoleReport, consoleReport } from '../../monitoring/api/server-report.js';
+import { ServerRunner } from '../../process/server-runner.js';
 
 /** Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on. */
 export function hostNamesOf({ host, domains = [] }: ConsoleSettings): string[] {
@@ -21,7 +22,11 @@ function loginUrl(settings: ConsoleSettings, serverUrl: string, secret: string):
   return `${origin}/#login=${secret}`;
 }
 
-export type ConsoleRunnerOptions = Pick<NodeParts, 'folders' | 'definition' | 'log'>;
+export interface ConsoleRunnerOptions {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  readonly log: Log;
+}
 
 export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> extends ServerRunner<ConsoleSettings, Server> {
   readonly #pool: string;
@@ -64,3 +69,6 @@ export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> exten
     return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };
   }
 }
+
+/** The service on which a partition other than 0 runs the operator's requests for its files. */
+export const OPERATOR_SERVICE = 'operator';

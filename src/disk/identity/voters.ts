@@ -1,4 +1,4 @@
-/** Computes how many voters must sync an entry before it counts as replicated. */
+/** What both the log and the storage layer know of voters: how many must sync an entry, and where a replica lies. */
 import { assert } from '../../base/assert.js';
 
 /** The smallest number of voters that is more than half. */
@@ -14,3 +14,6 @@ export function majorityOf(voterCount: number): number {
 export function acknowledgementsFor(voterCount: number, m: number): number {
   return Math.min(voterCount, Math.max(majorityOf(voterCount), m + 1));
 }
+
+/** The directory of a voter's durable replica. */
+export const REPLICA_DIRECTORY = 'quorum/replica';

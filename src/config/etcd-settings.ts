@@ -1,7 +1,7 @@
 /** How a machine reaches a cluster's etcd. Secrets stay in files, of which only the paths are stored. */
 import * as v from 'valibot';
-import { integer } from '../../base/data/schemas.js';
-import { ETCD_CALL_MS } from '../limits.js';
+import { integer } from '../base/data/schemas.js';
+import { ETCD_CALL_MS } from './limits.js';
 
 /** The time limit of a write. A shorter one would end before etcd's own. */
 export const ETCD_TIMEOUT_SECONDS = { usual: ETCD_CALL_MS / 1000, max: 300 } as const;

@@ -1,16 +1,20 @@
 /** What the S3 server of a daemon and the router of a node share: the server of websites, which runs only while S3 is enabled. */
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
-import type { NodeParts } from './partition/node-parts.js';
-import { must } from '../base/assert.js';
-import type { ConsoleSettings } from '../config/console-settings.js';
-import { readDefinition, storeS3Settings, storeWebsiteSettings } from '../config/pool-definition.js';
-import type { S3Settings, WebsiteSettings } from '../config/s3-settings.js';
-import type { S3Server, WebsiteHosts } from '../frontend/s3/api/server.js';
-import { s3Report, type S3Report, websiteServerReport, type WebsiteServerReport } from '../monitoring/api/server-report.js';
-import { ServerRunner, type ServerRunnerOptions } from '../process/server-runner.js';
+import type { Log } from '../../base/log.js';
+import type { Folders } from '../../config/folders.js';
+import { must } from '../../base/assert.js';
+import type { ConsoleSettings } from '../../config/console-settings.js';
+import { type PoolDefinition, readDefinition, storeS3Settings, storeWebsiteSettings } from '../../config/pool-definition.js';
+import type { S3Settings, WebsiteSettings } from '../../config/s3-settings.js';
+import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
+import { s3Report, type S3Report, websiteServerReport, type WebsiteServerReport } from '../../monitoring/api/server-report.js';
+import { ServerRunner, type ServerRunnerOptions } from '../../process/server-runner.js';
 
-export interface S3RunnerOptions extends Pick<NodeParts, 'folders' | 'definition' | 'log'> {
+export interface S3RunnerOptions {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  readonly log: Log;
   /** Returns the present settings of the console, whose host names serve no website. */
   readonly consoleSettings?: (() => ConsoleSettings | undefined) | undefined;
 }
